@@ -6,7 +6,7 @@
 //!      monitor ────┘       └── MOVED, ASK ─────┘
 //! ```
 //!
-//! Whether a request leaves its primary is a rule of that primary's machine: see `redis/rules/cluster_redirects.rs`.
+//! Whether a request leaves its primary is a rule of that primary's machine: see `redis/rules/shard.rs`.
 
 mod health;
 mod members;

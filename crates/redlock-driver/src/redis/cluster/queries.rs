@@ -8,7 +8,7 @@ use redlock_core::Cause;
 
 use super::Redirect;
 use super::router::{ClusterConnection, ShardAddress};
-use crate::redis::rules::MOST_REDIRECTS;
+use crate::redis::rules::MAX_REDIRECTS;
 use crate::redis::socket::{AnyConnection, Connect, Connection};
 
 impl<R: Connect> ClusterConnection<R> {
@@ -68,7 +68,7 @@ impl<R: Connect> Connection for Redirecting<R> {
                 .call(command.clone())
                 .await
                 .and_then(Value::extract_error);
-            for _ in 0..MOST_REDIRECTS {
+            for _ in 0..MAX_REDIRECTS {
                 let redirect = reply
                     .as_ref()
                     .err()

@@ -12,6 +12,7 @@ use super::Members;
 use super::health::Trackers;
 use super::slot_rules::hash_slot;
 use crate::redis::endpoint::Endpoint;
+use crate::redis::rules::Leaving;
 use crate::redis::socket::Connect;
 use crate::redis::tasks::{ManagedConnection, ManagedOptions, Router};
 use crate::request::{KeyWatch, OpenReleases, ReplySink, Request, RequestId, Role, SendOptions};
@@ -204,7 +205,11 @@ impl<R: Connect> ClusterConnection<R> {
         let (leaving, now) =
             node.input(|machine, now| (machine.take_leaving(ends_pauses, has_moved), now));
         let has_any = !leaving.is_empty();
-        for (mut entry, redirect) in leaving {
+        for Leaving {
+            mut entry,
+            redirect,
+        } in leaving
+        {
             let target = redirect
                 .as_ref()
                 .map(|it| it.target(from.as_deref().unwrap_or_default()));

@@ -1,371 +1,1612 @@
-//! The state of a node, and its outputs.
+//! Passes each input of a node to its parts, in order, and changes its [`Phase`].
+//!
+//! | term | meaning |
+//! | --- | --- |
+//! | dial | the opening of a connection |
+//! | generation | the number of a connection |
+//! | current | the connection that takes new requests |
+//! | retired | a former current connection, which stays open for its missing replies |
+//! | stalled | the last retired connection, while there is no current one |
+//! | fallback | a connection to the last known address while DNS fails. It grants no leases |
+//! | kept | the retired connection that a fallback has replaced. It is used again if it replies |
+//! | deadline | until when the caller of a request waits |
+//! | timeout | when the lack of a reply to a request makes its connection count as stalled |
+//! | answer | a request with the result of one try |
+//! | pending | a release that waits to be sent again |
+//! | probe | a command that changes nothing, and shows whether the server replies |
+//! | held | a reply that lacks *evidence* that no failover by sentinels loses it |
+//! | check | `WAIT` and `ROLE`, which get that evidence from replicas if a sentinel is late |
 
 use std::collections::VecDeque;
-use std::hash::BuildHasher as _;
-use std::mem;
-use std::sync::Arc;
 use std::time::Duration;
 
-use foldhash::quality::FixedState;
-use redlock_core::{Cause, ErrorClass, Instant, Quarantine};
+use redlock_core::{Cause, CauseKind, Fault, Instant, Problem, Reply, Token};
 
-use super::cluster_redirects::ShardState;
-use super::host_name::HostTrust;
-use super::idle_connection::Patience;
-use super::pipeline::{Delivery, Entry, Liveness, Mode, Pipeline};
-use super::repeated_releases::PendingReleases;
-use super::sentinel::FailoverState;
-use crate::redis::codec::Capabilities;
-use crate::redis::connect::{CONNECT_TIMEOUT, Progress, backoff};
-use crate::request::{HealthEvent, HealthTracker, OpenReleases, RequestId};
+use super::connections::age::ConnectionAge;
+use super::connections::backoff::DialBackoff;
+use super::connections::dial_delay::DialDelay;
+use super::connections::dialer::{DialNeed, Dialer};
+use super::connections::host_name::{HostTrust, MOVE_TIMEOUT, needs_token};
+use super::connections::idle::IdleTest;
+use super::connections::set::ConnectionSet;
+use super::health::HealthReporter;
+use super::jitter::Jitter;
+use super::options::{MachineOptions, ServerKind};
+use super::outbox::{Outbox, Output, Reason};
+use super::phase::Phase;
+use super::pipeline::{
+    Answer, Batch, BatchId, BatchReplies, CallResult, Checked, Delivery, Entry, MAX_BATCH,
+    Pipeline, PipelineOptions,
+};
+use super::requests::admission::{self, RequestIds, UNMANAGED_TIMEOUT};
+use super::requests::repeated_releases::{AfterTry, LastTry, PendingReleases};
+use super::requests::waiting::{WaitingCursor, WaitingRequests};
+use super::shard::{Leaving, ShardHealth, ShardState};
+use crate::redis::connect::{Progress, Resolved, Uptime, backoff};
+use crate::redis::sentinel::{
+    CheckScope, Evidence, FailoverState, Verdict, View, ViewChange, WaitPermission, failover_cause,
+};
+use crate::redis::socket::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
+use crate::request::{OpenReleases, Request, RequestId, Role, SendOptions};
 
-/// Owns all that a node knows of its connections and requests. `S` receives the reply to a request.
+/// Decides about the connections and requests of a node. `S` receives the reply to a request.
 ///
-/// - It dials at the first request. Meanwhile requests wait, first in, first out, each up to its deadline. If the dial
-///   fails or is late, the node is *down*: requests fail at once with the cause. A dial that is late goes on.
-/// - A node that is down dials again after a random pause of half a second at most, if a request has come since the last
-///   dial or a release is pending. Otherwise it leaves the dial to the next request, which waits for it.
-/// - A connection that has not replied for the timeout of a request is *retired*: another one is opened, and the old one
-///   is kept for the replies that are missing. If it replies before the other is open, it is used again. After an I/O
-///   error a connection is closed. If a second connection in a row ends without any reply, the node is down.
-/// - A release also goes to each retired connection on which the acquire of its token is unanswered.
-/// - A release is sent again until its reply is final or its key must have expired. No other request is sent again
-///   while its earlier try may still be executed.
-/// - Each request that is not cancelled gets one reply at most, and gets it when the machine stops at the latest.
+/// - It dials at the first request. Meanwhile requests wait, first in, first out, each up to its
+///   deadline. If the dial fails or is late, the node is *down*: requests fail at once with the
+///   cause. A dial that is late goes on.
+/// - A node that is down dials again after a random pause of half a second at most, if a request
+///   has come since the last dial or a release is pending. Otherwise it leaves the dial to the next
+///   request, which waits for it.
+/// - A connection that has not replied for the timeout of a request is retired, and another one is
+///   opened. If it replies before the other is open, it is used again. After an I/O error a
+///   connection is closed. If a second one in a row ends without any reply, the node is down.
+/// - A release also goes to each retired connection on which its acquire is unanswered.
+/// - A release is sent again until its reply is final or its key must have expired. No other
+///   request is sent again while its earlier try may still be executed.
+/// - Each request that is not cancelled gets one reply, when the machine stops at the latest.
 /// - The numbers of unanswered requests, pending releases and retired connections are bounded.
 pub(crate) struct NodeMachine<S> {
-    pub(super) phase: Phase,
-    pub(super) dial: Dial,
+    phase: Phase,
     /// The user keeps the one connection alive. It is never tested or replaced.
-    pub(super) is_unmanaged: bool,
-    /// The connection that is in use or being tested.
-    pub(super) current: Option<Pipeline<S>>,
-    /// Replaced connections that have unanswered requests, the oldest first.
-    pub(super) retired: Vec<Pipeline<S>>,
-    /// Requests that are not written yet, in the order of their ids.
-    pub(super) waiting: VecDeque<Entry<S>>,
-    pub(super) releases: PendingReleases<S>,
+    is_unmanaged: bool,
+
+    connections: ConnectionSet<S>,
+    age: ConnectionAge,
+    host: HostTrust,
+    dialer: Dialer,
+    backoff: DialBackoff,
+    dial_delay: DialDelay,
+
+    ids: RequestIds,
+    waiting: WaitingRequests<S>,
+    releases: PendingReleases<S>,
+
     /// Set if the server is a primary of a cluster.
-    pub(super) shard: Option<Box<ShardState<S>>>,
+    shard: Option<Box<ShardState<S>>>,
     /// Set if sentinels name the server.
-    pub(super) failover: Option<Box<FailoverState<S>>>,
-    /// What the next connection begins with.
-    pub(super) capabilities: Capabilities,
-    /// What is known of the last restart of the current server, if there is a restart guard.
-    pub(super) quarantine: Option<Quarantine>,
-    /// How many replicas must confirm a write. Set it before the first request.
-    pub(crate) replicas: u32,
-    /// After how long a dial is late: the timeout of the most patient request so far, and at least [`CONNECT_TIMEOUT`].
-    pub(crate) connect_timeout: Duration,
-    /// How far the last dial has come.
-    pub(crate) progress: Progress,
-    pub(super) host: HostTrust,
-    /// Set if connections have TLS.
-    pub(crate) patience: Option<Patience>,
-    /// When the last dial began, or since when requests wait for it.
-    pub(super) dialled_at: Instant,
-    /// A request has come since then.
-    pub(super) is_used: bool,
-    /// Failed dials, and connections without any reply, since the last reply.
-    pub(super) failures: u32,
-    /// Dials because of an error reply, since the last write.
-    pub(super) redials: u32,
-    /// From when the current connection needs a test.
-    pub(super) idle_at: Instant,
-    /// From when the current connection is to be replaced.
-    pub(super) replace_at: Instant,
-    /// Gets what replies and failures say about the server. Set it before the first request.
-    pub(crate) health: Arc<HealthTracker>,
-    /// The earliest timeout of the requests since the last reply.
-    pub(super) reply_due: Option<Instant>,
-    /// Nothing is due before this.
-    pub(super) timer: Option<Instant>,
-    /// The generation of the connection that was in use last.
-    pub(super) last_generation: u64,
-    /// How many connections have been opened. Each has its number as its generation.
-    pub(super) opened: u64,
-    pub(super) last_id: RequestId,
-    pub(super) replies: VecDeque<Delivery<S>>,
-    pub(super) outputs: VecDeque<Output>,
-    random: u64,
+    sentinels: Option<Box<SentinelParts<S>>>,
+
+    health: HealthReporter,
+    jitter: Jitter,
+    out: Outbox<S>,
 }
 
-#[derive(Debug, PartialEq)]
-pub(super) enum Phase {
-    /// No request has come yet, or the runtime has stopped.
-    Idle,
-    Connecting,
-    /// The connection was idle. It is used again if it replies before another one is open. If the dial has failed, it
-    /// has until `until`.
-    Testing {
-        until: Instant,
-        dial_failure: Option<Cause>,
-        /// Requests wait for the end of the test.
-        has_probe: bool,
-    },
-    Up,
-    Down(Cause),
-    /// The sentinels replace the primary. There is no connection and no dial, and requests wait.
-    Failover,
-    Closed,
+/// The parts that only a node with sentinels has.
+struct SentinelParts<S> {
+    failover: FailoverState,
+    evidence: Evidence<S>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Dial {
-    None,
-    At(Instant),
-    Running,
-}
-
-/// What the task of the node has to do or to log.
-#[derive(Debug, PartialEq)]
-pub(crate) enum Output {
-    /// Open a connection, in place of any dial in progress. Pass the result to `on_dialled` or `on_dial_failed`.
-    Dial,
-    CancelDial,
-    /// There are requests for another primary of the cluster.
-    Redirected,
-    /// Read the replies that have arrived. The task does that before it takes any output.
-    Read,
-    /// Drop the connection of this generation, and its calls.
-    Close(u64),
-    /// The connection of this generation is not in use any more.
-    Left(u64, Reason),
-    /// The connections are closed, because the host name has left their server.
-    Moved,
-    /// A connection stays in use beyond its lifetime, because the dial has failed.
-    NotReplaced(Cause),
-    /// The state that users see has changed.
-    Health(HealthEvent),
-    /// A reply needs evidence from the sentinels. It was read at this time, or is expected then.
-    AskSentinels(Instant),
-    /// The server refuses `WAIT` with this error, or accepts it again.
-    WaitRefused(Option<Cause>),
-    /// The server has this replica online, which is left out until it is seen again.
-    ReplicaOnline(Arc<str>),
-    /// The sentinels have begun a failover, or name another primary.
-    Failover {
-        has_moved: bool,
-    },
-    /// After such an error another connection is opened, for the `count`-th time in a row.
-    Redial {
-        class: ErrorClass,
-        count: u32,
-    },
-}
-
-/// Why a connection is left.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Reason {
-    /// A request had no reply in time.
-    Stalled,
-    Broken(Cause),
-    /// A new connection is open, or this one has not passed its test.
-    Replaced,
-}
-
+/// Start and stop.
 impl<S> NodeMachine<S> {
     /// Makes a machine that opens its own connections.
-    pub(crate) fn new(restart_guard: Option<Duration>) -> Self {
+    pub(crate) fn new(options: MachineOptions) -> Self {
+        let mut ids = RequestIds::Own(0);
+        let mut shard = None;
+        let mut sentinels = None;
+        match options.server {
+            ServerKind::Standalone => {}
+            ServerKind::Sentinel => {
+                sentinels = Some(Box::new(SentinelParts {
+                    failover: FailoverState::new(),
+                    evidence: Evidence::new(),
+                }));
+            }
+            ServerKind::Shard { last_id } => {
+                ids = RequestIds::Shared(last_id);
+                shard = Some(Box::new(ShardState::new()));
+            }
+        }
+        let may_fail_over = shard.is_some() || sentinels.is_some();
+
         Self {
             phase: Phase::Idle,
-            dial: Dial::None,
             is_unmanaged: false,
-            current: None,
-            retired: Vec::new(),
-            waiting: VecDeque::new(),
-            releases: PendingReleases::new(),
-            shard: None,
-            failover: None,
-            capabilities: Capabilities::default(),
-            quarantine: restart_guard.map(Quarantine::new),
-            replicas: 0,
-            connect_timeout: CONNECT_TIMEOUT,
-            progress: Progress::default(),
+            connections: ConnectionSet::new(PipelineOptions {
+                replicas: options.replicas,
+                is_cluster: shard.is_some(),
+            }),
+            age: ConnectionAge::new(),
             host: HostTrust::default(),
-            patience: None,
-            dialled_at: Instant::EPOCH,
-            is_used: false,
-            failures: 0,
-            redials: 0,
-            idle_at: Instant::EPOCH,
-            replace_at: Instant::EPOCH,
-            health: Arc::default(),
-            reply_due: None,
-            timer: None,
-            last_generation: 0,
-            opened: 0,
-            last_id: RequestId::default(),
-            replies: VecDeque::new(),
-            outputs: VecDeque::new(),
-            random: 0,
+            dialer: Dialer::new(),
+            backoff: DialBackoff::default(),
+            dial_delay: DialDelay::new(options.is_tls),
+            ids,
+            waiting: WaitingRequests::new(),
+            releases: PendingReleases::new(may_fail_over),
+            shard,
+            sentinels,
+            health: HealthReporter::new(options.health, options.restart_guard),
+            jitter: Jitter::new(0),
+            out: Outbox::new(),
         }
     }
 
     /// Makes a machine for a user's connection. It never dials, and writes each request by itself.
-    pub(crate) fn unmanaged() -> Self {
-        let current = Some(Pipeline::new(
-            0,
-            Capabilities::of_several_servers(),
-            Mode::Singly,
-        ));
+    pub(crate) fn unmanaged(seed: u64) -> Self {
         Self {
             phase: Phase::Up,
             is_unmanaged: true,
-            current,
-            ..Self::new(None)
+            connections: ConnectionSet::unmanaged(),
+            jitter: Jitter::new(seed),
+            ..Self::new(MachineOptions::default())
         }
     }
 
-    /// Sets the seed of the pauses.
-    pub(crate) const fn seed(&mut self, seed: u64) {
-        self.random = seed;
+    /// Notes that a new task runs the machine, and takes the seed for its pauses. The task asks
+    /// the sentinels anew, so what they have told an earlier one is forgotten.
+    pub(crate) fn on_task_started(&mut self, seed: u64) {
+        self.jitter = Jitter::new(seed);
+
+        if let Some(sentinels) = &mut self.sentinels {
+            sentinels.failover.forget_views();
+            sentinels.evidence = Evidence::new();
+        }
     }
 
+    /// Fails all requests, also later ones, and closes all connections.
+    pub(crate) fn close(&mut self, now: Instant) {
+        self.phase = Phase::Closed;
+        self.stop(now, &Cause::new(CauseKind::Closed));
+    }
+
+    /// Fails all requests and forgets all connections and outputs. A later request dials again.
+    pub(crate) fn stop(&mut self, now: Instant, cause: &Cause) {
+        if !self.is_closed() {
+            self.phase = Phase::Idle;
+        }
+
+        self.fail_held(now, cause);
+        for connection in self.connections.take_all() {
+            self.close_connection(now, connection, cause);
+        }
+        self.fail_waiting(now, cause, |_| true);
+        self.releases.give_up_all(cause, &mut self.out);
+        self.fail_leaving(cause);
+
+        self.dialer.on_ended();
+        self.health.expect_no_reply();
+        self.out.clear_timeout();
+        self.out.clear_outputs();
+    }
+}
+
+/// Outputs and questions.
+impl<S> NodeMachine<S> {
     pub(crate) fn poll_output(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
+        self.out.pop()
     }
 
     pub(crate) fn has_output(&self) -> bool {
-        !self.outputs.is_empty()
-    }
-
-    /// Whether the task has not seen yet that its dial is replaced. That dial may lead to a former primary, so its result
-    /// must not be passed on as that of the new one.
-    pub(crate) fn has_new_dial(&self) -> bool {
-        self.outputs.contains(&Output::Dial)
+        self.out.has_output()
     }
 
     /// Moves the replies for callers to the end of `replies`.
     pub(crate) fn take_replies(&mut self, replies: &mut VecDeque<Delivery<S>>) {
-        if self.replies.is_empty() {
-            return;
-        }
-        if replies.is_empty() {
-            mem::swap(&mut self.replies, replies);
-        } else {
-            replies.append(&mut self.replies);
-        }
+        self.out.take_replies(replies);
     }
 
     /// Returns when to call [`handle_timeout`](Self::handle_timeout).
     pub(crate) const fn next_timeout(&self) -> Option<Instant> {
-        self.timer
+        self.out.timeout()
     }
 
-    /// Counts the requests that wait, are on the current connection, or whose replies are held back.
+    /// Counts the requests that wait, are on the current connection, leave for another primary, or
+    /// whose replies are held.
     pub(crate) fn unanswered(&self) -> usize {
-        let leaving = self.shard.as_ref().map_or(0, |shard| shard.entries().len());
-        self.waiting.len()
-            + self.current.as_ref().map_or(0, Pipeline::len)
-            + leaving
-            + self.count_held()
+        let written = self.connections.current().map_or(0, Pipeline::len);
+        let leaving = self.shard.as_ref().map_or(0, |it| it.entries().len());
+        let held = self.evidence().map_or(0, |it| it.entries().len());
+        self.waiting.len() + written + leaving + held
     }
 
-    /// Whether a release is being sent again, on a connection that may reply.
+    /// Returns whether any request is not at its end, or would be repeated after a failover.
+    pub(crate) fn has_requests(&self) -> bool {
+        let has_releases = self.releases.has_pending() || self.releases.has_recent();
+        let awaits_retired = !self.connections.retired().iter().all(Pipeline::is_idle);
+        self.unanswered() > 0 || has_releases || awaits_retired
+    }
+
+    /// Returns whether a release is being sent again, on a connection that may reply.
     pub(crate) fn has_pending_releases(&self) -> bool {
-        let retired = self
-            .retired
-            .iter()
-            .filter(|connection| connection.liveness != Liveness::Stale);
-        let leaving = self.shard.iter().flat_map(|shard| shard.entries());
-        let written = self
-            .current
-            .iter()
-            .chain(retired)
-            .flat_map(Pipeline::entries);
-        let mut sent = written
-            .chain(leaving)
-            .chain(self.held().map(|(_, entry)| entry));
-        !self.releases.waiting.is_empty() || sent.any(|entry| entry.repeat.is_some())
+        let written = self.connections.live_entries();
+        let mut sent = written.chain(self.leaving()).chain(self.held());
+        self.releases.has_pending() || sent.any(|entry| entry.repeat.is_some())
     }
 
-    /// Returns the releases that have no final reply. One that is on several connections is there several times.
+    /// Returns the releases that have no final reply, once for each connection that they are on.
     pub(crate) fn open_releases(&self) -> OpenReleases {
-        let leaving = self.shard.iter().flat_map(|shard| shard.entries());
-        let written = self
-            .current
-            .iter()
-            .chain(&self.retired)
-            .flat_map(Pipeline::entries);
-        let pending = self.releases.waiting.iter().map(|(_, entry)| entry);
-        let all = written
-            .chain(leaving)
-            .chain(&self.waiting)
-            .chain(pending)
-            .chain(self.held().map(|(_, entry)| entry));
-        let open = all
-            .filter(|it| it.is_open_release())
-            .filter_map(|it| it.request.to_open_release());
+        let written = self.connections.entries();
+        let open = written
+            .chain(self.leaving())
+            .chain(self.waiting.entries())
+            .chain(self.releases.entries())
+            .chain(self.held())
+            .filter(|entry| entry.is_open_release())
+            .filter_map(|entry| entry.request.to_open_release());
+
         OpenReleases {
             open: open.collect(),
-            confirmed: self.releases.confirmed,
+            confirmed: self.releases.confirmed(),
         }
     }
 
-    /// Whether the node is down, or has been and has not replied since. A server that accepts connections and then resets
-    /// them is up for a moment after each dial.
+    /// Returns whether the node is down, or has been and has not replied since. A server that
+    /// accepts connections and then resets them is up for a moment after each dial.
     pub(crate) const fn is_failing(&self) -> bool {
-        self.is_down() || self.failures > 1
-    }
-
-    pub(super) const fn is_down(&self) -> bool {
-        matches!(self.phase, Phase::Down(_))
+        self.phase.is_down() || self.backoff.has_failed_repeatedly()
     }
 
     pub(crate) const fn is_closed(&self) -> bool {
         matches!(self.phase, Phase::Closed)
     }
+}
 
-    pub(super) const fn is_up(&self) -> bool {
-        matches!(self.phase, Phase::Up)
-    }
-
-    /// Whether the requests that wait may be written on the current connection.
-    pub(super) const fn takes_requests(&self) -> bool {
-        matches!(
-            self.phase,
-            Phase::Up
-                | Phase::Testing {
-                    has_probe: false,
-                    ..
-                }
-        )
-    }
-
-    pub(super) fn is_current(&self, generation: u64) -> bool {
-        self.current
-            .as_ref()
-            .is_some_and(|connection| connection.generation == generation)
-    }
-
-    /// Returns the connection of this generation, and the requests that wait at the node.
+/// Requests, until they are written.
+impl<S> NodeMachine<S> {
+    /// Takes a request.
     #[inline]
-    pub(super) fn connection(
+    pub(crate) fn send(
         &mut self,
-        generation: u64,
-    ) -> Option<(&mut Pipeline<S>, &VecDeque<Entry<S>>)> {
-        let mut all = self.current.iter_mut().chain(&mut self.retired);
-        Some((
-            all.find(|connection| connection.generation == generation)?,
-            &self.waiting,
-        ))
+        now: Instant,
+        request: Request,
+        sink: S,
+        options: SendOptions,
+    ) -> RequestId {
+        self.enqueue(now, request, Some(sink), options)
     }
 
-    pub(super) fn wake_at(&mut self, at: Instant) {
-        self.timer = Some(self.timer.map_or(at, |timer| timer.min(at)));
-    }
-
-    /// Returns a random pause after this many failures in a row. Without a failure there is none.
-    pub(super) fn pause(&mut self, failures: u32, longest: Duration) -> Duration {
-        self.random = self.random.wrapping_add(1);
-        match failures {
-            0 => Duration::ZERO,
-            _ => backoff::pause(
-                failures,
-                longest,
-                FixedState::default().hash_one(self.random),
-            ),
+    /// Sends a read only to learn whether the server replies, unless another request shows that.
+    pub(crate) fn probe(&mut self, now: Instant, read: &Request) {
+        if self.unanswered() == 0 {
+            self.enqueue(now, read.clone(), None, SendOptions::default());
         }
+    }
+
+    /// Gives a new request its id, and lets it wait for the next batch or fails it.
+    #[inline]
+    fn enqueue(
+        &mut self,
+        now: Instant,
+        request: Request,
+        sink: Option<S>,
+        options: SendOptions,
+    ) -> RequestId {
+        let id = self.ids.take_next();
+        let mut entry = Entry::new(id, request, sink);
+
+        match self.admit(now, &mut entry, options) {
+            Ok(()) => self.waiting.push(entry),
+            Err(cause) => self.finish(now, entry.answer(Err(Fault::NotExecuted(cause)))),
+        }
+        id
+    }
+
+    /// Starts the timeout of a request, and prepares a connection for it. Fails if it may not wait.
+    #[inline]
+    fn admit(
+        &mut self,
+        now: Instant,
+        entry: &mut Entry<S>,
+        options: SendOptions,
+    ) -> Result<(), Cause> {
+        self.releases.on_request(&entry.request);
+
+        // A user's connection has timeouts of its own. Only the script that ends a claim of a queue
+        // gets one here, because its worker waits for the repetition.
+        let ends_claim = entry.request.role == Role::Release && entry.request.is_script();
+        if self.is_unmanaged && !ends_claim {
+            entry.reply_timeout = UNMANAGED_TIMEOUT;
+        } else {
+            let timeout = admission::start_timeout(now, entry, options)?;
+            self.health.expect_reply(timeout, self.unanswered());
+            self.dialer.raise_timeout(options.reply_timeout);
+            self.out.wake_at(entry.request.deadline);
+
+            for retired in self.connections.retired_mut() {
+                self.releases.follow_acquire(retired, entry);
+            }
+            self.prepare_connection(now, &entry.request, options.urgent);
+        }
+
+        let max_unanswered = admission::max_unanswered(&entry.request, &self.releases);
+        match &self.phase {
+            Phase::Down(cause) => Err(cause.clone()),
+            Phase::Closed => Err(Cause::new(CauseKind::Closed)),
+            _ if self.unanswered() >= max_unanswered => Err(Cause::new(CauseKind::Overloaded)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Dials for a new request if there is no connection, and tests one that was idle.
+    #[inline]
+    fn prepare_connection(&mut self, now: Instant, request: &Request, is_urgent: bool) {
+        self.dialer.on_request();
+        if self.is_unmanaged {
+            return;
+        }
+
+        match self.phase {
+            // A request that a fallback refuses is never written, so the connection stays idle.
+            Phase::Up if self.host.refusal(request).is_some() => {}
+            Phase::Up if self.needs_test(now) => self.begin_test(now, request),
+            Phase::Up => self.mark_used(now),
+            Phase::Idle | Phase::Down(_) if self.dialer.is_idle() => self.connect(now),
+            _ => {}
+        }
+
+        if let Phase::Testing(test) = &mut self.phase
+            && let Some(connection) = self.connections.current_mut()
+        {
+            test.on_request(request, is_urgent, connection);
+        }
+    }
+
+    /// Returns the sink of a request that its caller does not wait for any more. If the request was
+    /// not written yet, it never is.
+    pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
+        if let Some(entry) = self.waiting.remove(id) {
+            return entry.sink;
+        }
+
+        let sink = self.connections.cancel(id);
+        self.close_finished();
+
+        sink.or_else(|| self.releases.cancel(id))
+            .or_else(|| self.shard.as_mut()?.cancel(id))
+            .or_else(|| self.cancel_held(id))
+    }
+
+    /// Returns whether there is a batch to write.
+    pub(crate) fn can_write(&self) -> bool {
+        self.connections
+            .can_write(self.waiting.writable(&self.phase))
+    }
+
+    /// Returns whether there is a batch that would gain nothing by waiting for more requests.
+    pub(crate) fn should_write_now(&self) -> bool {
+        self.connections.current().is_some_and(|connection| {
+            connection.is_quiet() && connection.can_write(self.waiting.writable(&self.phase))
+        })
+    }
+
+    /// Returns the next batch to write. A managed connection gets no other before
+    /// [`on_written`](Self::on_written).
+    pub(crate) fn poll_write(&mut self, now: Instant) -> Option<Batch> {
+        if let Some(batch) = self.connections.write_retired(now) {
+            return Some(batch);
+        }
+
+        // While the requests wait for the end of a test, its probe must still be written.
+        if !self.phase.may_write() {
+            let connection = self.connections.current_mut()?;
+            return connection.write(now, &mut VecDeque::new());
+        }
+
+        // This is decided right before the write, because a request may have been admitted while
+        // another server was connected.
+        self.refuse_on_fallback(now);
+        self.refuse_after_restart(now);
+
+        self.expect_evidence(now);
+        self.waiting.write_to(now, self.connections.current_mut()?)
+    }
+
+    /// Notes that a batch has its place in the order of its connection. Returns false if that
+    /// connection is closed.
+    pub(crate) fn on_written(&mut self, batch: BatchId) -> bool {
+        let Some(connection) = self.connections.get_mut(batch.generation) else {
+            return false;
+        };
+        connection.on_written();
+        true
+    }
+
+    /// Fails the waiting requests that a fallback does not take.
+    #[inline]
+    fn refuse_on_fallback(&mut self, now: Instant) {
+        if let Some(cause) = self.host.fallback_cause().cloned() {
+            self.fail_waiting(now, &cause, |request| !needs_token(request));
+        }
+    }
+
+    /// Fails the waiting acquires that the restart guard does not let through.
+    #[inline]
+    fn refuse_after_restart(&mut self, now: Instant) {
+        let mut cursor = WaitingCursor::default();
+        while let Some(quarantine) = self.health.quarantine() {
+            let fault_of = |request: &Request| request.check(quarantine, now).err();
+            match self.waiting.fail_next(&mut cursor, fault_of) {
+                Some(answer) => self.finish(now, answer),
+                None => break,
+            }
+        }
+    }
+
+    /// Ends the waiting requests for which `fails` is true, as not executed.
+    fn fail_waiting(&mut self, now: Instant, cause: &Cause, fails: impl Fn(&Request) -> bool) {
+        let fault_of = |it: &Request| fails(it).then(|| Fault::NotExecuted(cause.clone()));
+
+        let mut cursor = WaitingCursor::default();
+        while let Some(answer) = self.waiting.fail_next(&mut cursor, fault_of) {
+            self.finish(now, answer);
+        }
+    }
+}
+
+/// Replies, and further tries.
+impl<S> NodeMachine<S> {
+    /// Takes the replies to a batch, or the error of its connection. Ends the tries of its
+    /// requests, and then decides what becomes of the connection.
+    pub(crate) fn on_replies(&mut self, now: Instant, batch: BatchId, result: CallResult) {
+        let generation = batch.generation;
+        let was_stalled = self.connections.stalled() == Some(generation);
+        let Some(connection) = self.connections.get_mut(generation) else {
+            return;
+        };
+        let Some(mut replies) = connection.take_batch(now, batch.number, result) else {
+            return;
+        };
+        self.dial_delay.on_reply(now, replies.took());
+
+        // A reply on the current connection passes its test, and fails that of each older one.
+        let current_works = self.is_managed_current(generation) && replies.broken().is_none();
+        if current_works && self.phase.idle_test().is_some() {
+            self.resume(now);
+        }
+        self.finish_batch(now, batch, &mut replies);
+        if current_works {
+            let key_expiry = |acquire: &Request| self.releases.key_expiry(acquire);
+            self.connections.fail_untested(key_expiry, &mut self.out);
+        }
+
+        match replies.broken() {
+            Some(cause) if !self.is_unmanaged => self.on_broken(now, generation, cause.clone()),
+            None if self.host.keeps(generation) => self.revive_kept(now, generation),
+            None if was_stalled => self.revive_stalled(now, generation),
+            _ => self.close_finished(),
+        }
+
+        self.update_evidence(now, batch, replies.take_checked());
+
+        if self.releases.lacks_room() && self.unanswered() < ROOM_FOR_ACQUIRES {
+            self.send_pending_releases(now);
+        }
+    }
+
+    /// Returns whether this is the current connection, and the machine has opened it.
+    fn is_managed_current(&self, generation: u64) -> bool {
+        !self.is_unmanaged && self.connections.is_current(generation)
+    }
+
+    /// Ends the try of each request of a batch, or holds its reply until there is evidence.
+    #[inline]
+    fn finish_batch(&mut self, now: Instant, batch: BatchId, replies: &mut BatchReplies<S>) {
+        let shows_health = self.is_managed_current(batch.generation);
+
+        while let Some(connection) = self.connections.get_mut(batch.generation)
+            && let Some(answer) = connection.next_answer(replies, self.waiting.entries())
+        {
+            if shows_health && let Ok(reply) = answer.reply() {
+                self.on_server_reply(now, reply);
+            }
+
+            if let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref_mut()
+                && evidence.must_hold(now, failover.view(), batch, &answer)
+            {
+                evidence.hold(now, batch, answer);
+            } else {
+                self.finish(now, answer);
+            }
+        }
+    }
+
+    /// Takes what a reply on the current connection says about the server.
+    #[inline]
+    fn on_server_reply(&mut self, now: Instant, reply: &Reply) {
+        self.backoff.on_reply(reply);
+        self.health.expect_no_reply();
+
+        // A fallback grants no leases, so its node stays down.
+        if !self.host.is_fallback() {
+            self.health.report_reply(now, reply, &mut self.out);
+        }
+
+        // If the server is a replica or wants a login, the node dials. This connection stays in
+        // use meanwhile: its replies are right, and its server may yet be promoted.
+        let Reply::Error(error) = reply else {
+            return;
+        };
+        if !self.phase.is_up() || !self.dialer.is_idle() {
+            return;
+        }
+        if let Some(pause) = self
+            .backoff
+            .plan_redial(error, &mut self.jitter, &mut self.out)
+        {
+            self.dial_at(now, now.saturating_add(pause));
+        }
+    }
+
+    /// Notes that the call of a batch was dropped before its end.
+    pub(crate) fn on_aborted(&mut self, now: Instant, batch: BatchId) {
+        let Some(connection) = self.connections.get_mut(batch.generation) else {
+            return;
+        };
+        for answer in connection.abort(batch.number, &Cause::new(CauseKind::Timeout)) {
+            self.finish(now, answer);
+        }
+    }
+
+    /// Ends one try of a request. The request goes to another primary, or to the next connection,
+    /// or its caller gets the result.
+    #[inline]
+    fn finish(&mut self, now: Instant, mut answer: Answer<S>) {
+        if let Some(shard) = &mut self.shard
+            && let Some(route) = shard.on_answer(now, &answer)
+        {
+            shard.add_leaving(answer, route, &mut self.out);
+            return;
+        }
+
+        if answer.may_retry_after_disconnect() && self.phase.may_wait() && !self.is_unmanaged {
+            let entry = answer.retry_elsewhere();
+            self.out.wake_at(entry.request.deadline);
+            self.waiting.insert(entry);
+            return;
+        }
+
+        // If a release may have left its key, a copy of it goes on.
+        let next = self.releases.on_answer(now, &answer);
+        if let AfterTry::Repeat(last_try) = next
+            && !self.phase.is_stopped()
+        {
+            self.repeat_release(now, answer.copy(now), last_try);
+        }
+        self.out.deliver(answer);
+    }
+
+    fn repeat_release(&mut self, now: Instant, entry: Entry<S>, last_try: LastTry) {
+        self.releases.repeat(
+            now,
+            entry,
+            last_try,
+            &self.phase,
+            &mut self.jitter,
+            &mut self.out,
+        );
+    }
+
+    fn send_pending_releases(&mut self, now: Instant) {
+        let room = MAX_UNANSWERED.saturating_sub(self.unanswered());
+        let connection = match self.phase {
+            Phase::Up => self.connections.current_mut(),
+            _ => None,
+        };
+        self.releases.send_due(now, connection, room, &mut self.out);
+    }
+}
+
+/// Timeouts.
+impl<S> NodeMachine<S> {
+    /// Does all that is due. The call may come early or late. Afterwards the next timeout lies
+    /// after `now`.
+    pub(crate) fn handle_timeout(&mut self, now: Instant) {
+        if self.next_timeout().is_none_or(|timeout| now < timeout) {
+            return;
+        }
+
+        self.report_missing_reply(now);
+        self.review_held(now);
+        self.expire_written(now);
+        self.expire_waiting(now);
+        self.expire_test(now);
+        self.expire_dial(now);
+        self.close_finished();
+
+        // The steps after this one add their own timeouts.
+        self.recompute_timeout(now);
+
+        if let Some(at) = self.dialer.planned_at() {
+            self.dial_at(now, at);
+        } else if self.dialer.is_idle() && self.phase.is_down() {
+            // The dials have ended for lack of work. Since then, a release may have failed on a
+            // retired connection.
+            self.dial_at(now, now);
+        }
+        self.send_pending_releases(now);
+    }
+
+    /// Sets the next timeout to the earliest one of the requests, the test and the running dial.
+    ///
+    /// Nearly all requests are answered long before their timeout, so they are not kept sorted.
+    fn recompute_timeout(&mut self, now: Instant) {
+        let written = self.connections.entries().filter_map(|it| it.timeout).min();
+        let dial = match self.dialer.late_at() {
+            Some(late_at) if now < late_at && self.phase.depends_on_dial() => Some(late_at),
+            _ => None,
+        };
+        let timeouts = [
+            written,
+            dial,
+            self.waiting.next_timeout(&self.phase),
+            self.health.reply_due(),
+            self.evidence().and_then(Evidence::next_review),
+            self.phase.idle_test().and_then(IdleTest::fails_at),
+        ];
+
+        self.out.clear_timeout();
+        for timeout in timeouts.into_iter().flatten() {
+            self.out.wake_at(timeout);
+        }
+    }
+
+    /// Reports the node as down if it has requests, and no reply has come in time.
+    fn report_missing_reply(&mut self, now: Instant) {
+        let overdue = self.health.take_overdue(now);
+        if overdue.is_some() && self.unanswered() > 0 {
+            self.report_down(now, self.why_no_reply());
+        }
+    }
+
+    /// Repeats the releases that have no reply in time, and leaves the current connection if it has
+    /// stalled.
+    fn expire_written(&mut self, now: Instant) {
+        let is_replaceable = self.phase.is_up() && !self.is_unmanaged;
+        if is_replaceable {
+            self.extend_timeouts(now);
+        }
+
+        let is_late = self.waiting.has_late_request(now) || self.connections.has_late_request(now);
+        for copy in self.connections.expire(now) {
+            self.repeat_release(now, copy, LastTry::NoReply);
+        }
+
+        if is_replaceable && is_late {
+            self.disconnect(now, Reason::Stalled);
+        }
+    }
+
+    /// Lets the timeouts that have passed count from the last reply. A server that is only behind
+    /// still replies, and another connection and copies of the releases would add to its work.
+    fn extend_timeouts(&mut self, now: Instant) {
+        let Some(connection) = self.connections.current_mut() else {
+            return;
+        };
+        let Some(replied_at) = connection.replied_at() else {
+            return;
+        };
+
+        let had_late_request = self.waiting.has_late_request(now);
+        for entry in connection.entries_mut().chain(self.waiting.entries_mut()) {
+            entry.extend_timeout_if_late(now, replied_at);
+        }
+
+        // Such a server is also spared the requests whose callers have stopped waiting.
+        let is_only_behind = had_late_request && !self.waiting.has_late_request(now);
+        if is_only_behind {
+            let is_useless = |it: &Request| it.role != Role::Release && now >= it.deadline;
+            self.fail_waiting(now, &Cause::new(CauseKind::Timeout), is_useless);
+        }
+    }
+
+    /// Fails the requests that have no connection by their deadline.
+    fn expire_waiting(&mut self, now: Instant) {
+        if self.phase.is_up() || self.waiting.is_empty() {
+            return;
+        }
+
+        let cause = self.why_no_reply();
+        self.fail_waiting(now, &cause, |request| now >= request.deadline);
+    }
+
+    /// Takes the node down if the test of its idle connection has failed.
+    fn expire_test(&mut self, now: Instant) {
+        if let Some(cause) = self.phase.idle_test().and_then(|test| test.failure(now)) {
+            self.go_down(now, cause, Duration::ZERO);
+        }
+    }
+
+    /// Takes the node down if the dial that it depends on is late.
+    fn expire_dial(&mut self, now: Instant) {
+        if !self.phase.depends_on_dial() || !self.dialer.is_late(now) {
+            return;
+        }
+
+        let cause = self.host.explain(self.dialer.progress().no_connection());
+        if self.phase.is_down() {
+            // The failure of the previous dial, such as a refusal, does not explain a slow one.
+            self.phase = Phase::Down(cause.clone());
+            self.report_down(now, cause);
+        } else {
+            self.go_down(now, cause, Duration::ZERO);
+        }
+    }
+
+    /// Returns what a request is waiting for.
+    fn why_no_reply(&self) -> Cause {
+        match self.phase {
+            Phase::Failover => failover_cause(CauseKind::Unreachable),
+            Phase::Connecting if self.dialer.is_running() => {
+                self.dialer.progress().explain(Problem::StillConnecting)
+            }
+            Phase::Connecting | Phase::Testing(_) => Cause::described(
+                CauseKind::Timeout,
+                "waiting for the reply to an earlier command",
+            ),
+            _ => Cause::new(CauseKind::Timeout),
+        }
+    }
+
+    /// Asks for a timeout for the waiting requests, after the node has lost its connection.
+    fn wake_for_waiting(&mut self) {
+        if let Some(deadline) = self.waiting.next_timeout(&self.phase) {
+            self.out.wake_at(deadline);
+        }
+    }
+}
+
+/// Dials.
+impl<S> NodeMachine<S> {
+    /// Returns after how long a dial is late.
+    pub(crate) const fn connect_timeout(&self) -> Duration {
+        self.dialer.timeout()
+    }
+
+    /// Returns whether the task has not seen yet that its dial is replaced. That dial may lead to a
+    /// former primary, so its result must not be passed on as that of the new one.
+    pub(crate) fn has_new_dial(&self) -> bool {
+        self.out.contains(&Output::Dial)
+    }
+
+    /// Notes that the task has begun a dial, and records its steps in `progress`.
+    pub(crate) fn on_dial_started(&mut self, progress: Progress) {
+        self.dialer.watch(progress);
+    }
+
+    /// Notes an attempt of the dial that has `begun` then. Returns whether it may open a fallback.
+    pub(crate) fn on_attempt(&mut self, now: Instant, begun: Instant) -> bool {
+        if now.saturating_since(begun) >= MOVE_TIMEOUT && !self.has_new_dial() {
+            self.leave_if_moved(now);
+        }
+
+        if self.has_working_connection() {
+            return false;
+        }
+
+        // If a fallback would refuse all waiting requests, a slow answer of DNS serves them better.
+        let waiting = self.waiting.entries();
+        waiting.is_empty() || waiting.iter().any(|entry| needs_token(&entry.request))
+    }
+
+    /// Takes a new connection. Returns its generation, or `None` if it is not needed any more.
+    pub(crate) fn on_dialled(
+        &mut self,
+        now: Instant,
+        uptime: Option<Uptime>,
+        resolved: Resolved,
+    ) -> Option<u64> {
+        let dial_began = self.dialer.running_since()?;
+
+        // If DNS has failed, the new connection is a fallback.
+        if let Some(cause) = &resolved.failure {
+            if self.has_working_connection() {
+                // A test has passed since the attempt began. The next dial waits for DNS.
+                self.dial_at(now, now);
+                return None;
+            }
+            self.report_down(now, cause.clone());
+        }
+
+        self.dialer.on_ended();
+        self.dial_delay
+            .on_dialled(now, now.saturating_since(dial_began));
+
+        let generation = self.replace_connection(now, resolved);
+        if let Some(uptime) = uptime {
+            self.on_uptime(now, generation, uptime);
+        }
+        self.resume(now);
+        Some(generation)
+    }
+
+    /// Takes the failure of a dial. A connection that works stays in use, unless its host name has
+    /// moved to another server.
+    pub(crate) fn on_dial_failed(&mut self, now: Instant, cause: Cause) {
+        if !self.dialer.is_running() {
+            return;
+        }
+        self.dialer.on_ended();
+
+        // An old connection gets another lifetime, or each of its requests would start a dial.
+        let was_old = self.age.is_old(now);
+        if was_old {
+            self.age.begin_lifetime(now, &self.host, &mut self.jitter);
+        }
+
+        self.leave_if_moved(now);
+
+        match &mut self.phase {
+            Phase::Up if self.host.is_fallback() => self.redial_fallback(now, cause),
+            Phase::Up if was_old => self.out.push(Output::NotReplaced(cause)),
+            Phase::Up => {}
+            // The idle connection may still reply.
+            Phase::Testing(test) if now < test.ends_at() => {
+                test.on_dial_failed(cause);
+                self.out.wake_at(test.ends_at());
+            }
+            _ => self.go_down(now, self.host.explain(cause), Duration::ZERO),
+        }
+    }
+
+    /// Plans the next dial to replace a fallback.
+    fn redial_fallback(&mut self, now: Instant, cause: Cause) {
+        // An unused fallback is closed, so that an idle node stops asking DNS.
+        if self.age.is_unused(now) {
+            self.go_down(now, cause, Duration::ZERO);
+            return;
+        }
+
+        self.host.on_dial_failed(cause.clone());
+        self.report_down(now, cause);
+        self.dial_at(now, now.saturating_add(backoff::NEEDED));
+    }
+
+    /// Ends the pause of a node that is down, and makes the pauses after it short again.
+    pub(crate) fn dial_now(&mut self, now: Instant) {
+        if !self.phase.is_down() {
+            return;
+        }
+
+        self.backoff.shorten_pauses();
+        if !self.dialer.is_running() {
+            self.dial_at(now, now);
+        }
+    }
+
+    /// Lets requests wait for a new dial, or for the end of the failover that is under way.
+    fn connect(&mut self, now: Instant) {
+        if self.verdict() == Some(&Verdict::Failover) {
+            self.phase = Phase::Failover;
+        } else {
+            self.phase = Phase::Connecting;
+            self.dial_at(now, now);
+        }
+    }
+
+    /// Dials after a pause, unless a dial is running.
+    fn ensure_dial(&mut self, now: Instant, pause: Duration) {
+        if !self.dialer.is_running() {
+            self.dial_at(now, now.saturating_add(pause));
+        } else if !self.phase.is_down() {
+            self.dialer.restart_timeout(now, &mut self.out);
+        }
+    }
+
+    /// Sets the time of the next dial, which takes the place of a running one.
+    fn dial_at(&mut self, now: Instant, at: Instant) {
+        let need = if self.phase.is_down() && !self.releases.has_pending() {
+            DialNeed::AfterRequest
+        } else {
+            DialNeed::Always
+        };
+        self.dialer.dial_at(now, at, need, &mut self.out);
+    }
+}
+
+/// Using a connection.
+impl<S> NodeMachine<S> {
+    /// Takes what the server of a connection says about its last restart.
+    pub(crate) fn on_uptime(&mut self, now: Instant, generation: u64, uptime: Uptime) {
+        // A fallback may lead to another server, whose uptime says nothing about the kept one.
+        if self.connections.is_current(generation) && !self.connections.has_kept(&self.host) {
+            self.health.on_uptime(now, uptime);
+        }
+    }
+
+    /// Notes that the server has replied on a connection that was not in use yet.
+    pub(crate) fn report_connected(&mut self, now: Instant) {
+        if !self.host.is_fallback() {
+            self.health.report_connected(now, &mut self.out);
+        }
+    }
+
+    fn report_down(&mut self, now: Instant, cause: Cause) {
+        self.health.report_down(now, cause, &mut self.out);
+    }
+
+    const fn has_working_connection(&self) -> bool {
+        self.phase.is_up() && !self.backoff.refuses_writes()
+    }
+
+    /// Makes a new connection the current one, and returns its generation.
+    fn replace_connection(&mut self, now: Instant, resolved: Resolved) -> u64 {
+        // Beside a fallback, the old connection is kept if all that it lacks is a reply.
+        let late = if self.backoff.refuses_writes() {
+            None
+        } else {
+            self.connections.late()
+        };
+        self.host.on_opened(resolved, late);
+
+        self.leave(now, Reason::Replaced);
+        let generation = self.connections.open(self.backoff.mode());
+        self.close_finished();
+
+        // The old connection may be dead if it was under test, so its releases are sent again.
+        for copy in self.connections.race_untested() {
+            self.repeat_release(now, copy, LastTry::NoReply);
+        }
+
+        self.age.begin_lifetime(now, &self.host, &mut self.jitter);
+        generation
+    }
+
+    /// Uses the current connection, which is new or has just replied: for the pending releases,
+    /// and then for the requests that wait.
+    fn resume(&mut self, now: Instant) {
+        // A dial that replaces an old connection goes on. If each test that passes cancelled it,
+        // a slow one would never end.
+        let is_replacing = self.age.is_old(now) && self.dialer.is_running();
+        if !is_replacing {
+            self.dialer.cancel(&mut self.out);
+        }
+
+        self.expire_waiting(now);
+        self.phase = Phase::Up;
+        self.mark_used(now);
+
+        self.waiting.restart_timeouts(now);
+        self.send_pending_releases(now);
+    }
+
+    /// Notes a use of the current connection, and dials for its replacement if it is old.
+    #[inline]
+    fn mark_used(&mut self, now: Instant) {
+        self.age.on_use(now);
+        if self.age.is_old(now) && self.dialer.is_idle() {
+            self.dial_at(now, now);
+        }
+    }
+
+    /// Returns whether the current connection has been idle for so long that it may be dead.
+    #[inline]
+    fn needs_test(&self, now: Instant) -> bool {
+        self.age.needs_test(now)
+            && self.waiting.is_empty()
+            && self.connections.current().is_some_and(Pipeline::is_idle)
+    }
+
+    /// Begins the test of the current connection, and plans a dial in case it does not reply.
+    fn begin_test(&mut self, now: Instant, request: &Request) {
+        let Some(connection) = self.connections.current_mut() else {
+            return;
+        };
+        connection.mark_untested();
+        self.phase = Phase::Testing(IdleTest::new(now));
+
+        let delay = IdleTest::dial_delay(now, request).max(self.dial_delay.at(now));
+        self.ensure_dial(now, delay);
+    }
+
+    /// Uses the stalled connection again, because it has replied.
+    fn revive_stalled(&mut self, now: Instant, generation: u64) {
+        if let Some(connection) = self.connections.take_retired(generation) {
+            self.revive(now, connection);
+        }
+    }
+
+    /// Uses the kept connection in place of a fallback, because it has replied.
+    fn revive_kept(&mut self, now: Instant, generation: u64) {
+        let Some(mut connection) = self.connections.take_retired(generation) else {
+            return;
+        };
+        self.leave(now, Reason::Replaced);
+
+        connection.mark_alive();
+        self.host.on_restored();
+        self.revive(now, connection);
+
+        self.report_connected(now);
+        self.close_finished();
+    }
+
+    fn revive(&mut self, now: Instant, connection: Pipeline<S>) {
+        self.connections.revive(connection);
+        self.backoff.forget_failures();
+        self.resume(now);
+    }
+}
+
+/// Leaving a connection.
+impl<S> NodeMachine<S> {
+    /// Closes a connection that has broken, and dials if requests depend on it.
+    fn on_broken(&mut self, now: Instant, generation: u64, cause: Cause) {
+        let was_stalled = self.connections.stalled() == Some(generation);
+        let Some(retired) = self.connections.take_retired(generation) else {
+            self.disconnect(now, Reason::Broken(cause));
+            return;
+        };
+        self.close_connection(now, retired, &cause);
+
+        // The dial may have been delayed to wait for a reply on this connection.
+        if was_stalled && self.phase == Phase::Connecting {
+            self.ensure_dial(now, Duration::ZERO);
+        }
+    }
+
+    /// Leaves the current connection, which has broken or stalled. Requests wait for the next one.
+    /// But if it has never replied, and follows another failure, the node is down.
+    fn disconnect(&mut self, now: Instant, reason: Reason) {
+        let has_never_replied = self.phase.is_up() && self.connections.replied_at().is_none();
+        self.phase = Phase::Connecting;
+        self.leave(now, reason.clone());
+
+        // A stalled connection may still reply, which saves the dial.
+        let delay = match self.connections.stalled() {
+            Some(_) => self.dial_delay.at(now),
+            None => Duration::ZERO,
+        };
+
+        if has_never_replied {
+            if self.backoff.has_failed() {
+                self.go_down(now, reason.to_outage(), delay);
+                return;
+            }
+            self.backoff.on_failure();
+        }
+
+        match reason {
+            Reason::Broken(cause) if has_never_replied => self.report_down(now, cause),
+            // A server or a proxy may close a connection that has worked, without any outage.
+            Reason::Broken(_) => {}
+            Reason::Stalled | Reason::Replaced => {
+                self.report_down(now, Cause::new(CauseKind::Timeout));
+            }
+        }
+
+        self.wake_for_waiting();
+        self.ensure_dial(now, delay);
+    }
+
+    /// Fails the requests that wait, and later ones. Unless a dial is running, the next follows
+    /// after a random pause of at least `min_pause`.
+    fn go_down(&mut self, now: Instant, cause: Cause, min_pause: Duration) {
+        self.phase = Phase::Down(cause.clone());
+        self.leave(now, Reason::Replaced);
+        self.fail_waiting(now, &cause, |_| true);
+        self.health.report_failure(now, cause, &mut self.out);
+
+        self.backoff.on_failure();
+        let pause = self.backoff.draw_pause(&mut self.jitter);
+        self.ensure_dial(now, pause.max(min_pause));
+    }
+
+    /// Closes the connections if the host name has left their server, because other clients do not
+    /// see our keys there.
+    fn leave_if_moved(&mut self, now: Instant) {
+        let has_connection =
+            self.connections.current().is_some() || self.connections.stalled().is_some();
+        if !has_connection || !self.host.must_leave() {
+            return;
+        }
+
+        let cause = Problem::Moved.cause();
+        self.host.on_left();
+        self.out.push(Output::Moved);
+        self.go_down(now, cause.clone(), Duration::ZERO);
+        self.close_all(now, &cause);
+    }
+
+    /// Closes the current connection if it is broken, and otherwise retires it.
+    fn leave(&mut self, now: Instant, reason: Reason) {
+        let Some(mut connection) = self.connections.take_current(&reason) else {
+            return;
+        };
+        self.out
+            .push(Output::Left(connection.generation(), reason.clone()));
+
+        if let Reason::Broken(cause) = &reason {
+            self.close_connection(now, connection, cause);
+            return;
+        }
+
+        // Its unanswered acquires may still be executed, so their releases must follow them there.
+        connection.retire();
+        for entry in self.waiting.entries_mut() {
+            self.releases.follow_acquire(&mut connection, entry);
+        }
+        self.releases.follow_acquires(&mut connection);
+        self.connections.add_retired(connection);
+
+        self.close_finished();
+        if let Some(excess) = self.connections.take_excess(&reason, &self.host) {
+            let cause =
+                Cause::described(CauseKind::Disconnected, "closed before its reply arrived");
+            self.close_connection(now, excess, &cause);
+        }
+    }
+
+    /// Closes all connections, because their server has been replaced.
+    fn close_all(&mut self, now: Instant, cause: &Cause) {
+        for connection in self.connections.take_all_retired() {
+            self.close_connection(now, connection, cause);
+        }
+        self.leave(now, Reason::Broken(cause.clone()));
+    }
+
+    /// Closes the retired connections that are not needed for a reply or a check, and cannot be
+    /// used again.
+    fn close_finished(&mut self) {
+        let sentinels = self.sentinels.as_deref();
+        let is_needed = |generation| {
+            let may_need_check = sentinels.is_some_and(|it| it.evidence.holds_from(generation));
+            may_need_check || self.host.keeps(generation)
+        };
+        self.connections.close_finished(is_needed, &mut self.out);
+    }
+
+    /// Closes a connection. Its requests in flight have an unknown result.
+    fn close_connection(&mut self, now: Instant, connection: Pipeline<S>, cause: &Cause) {
+        self.out.push(Output::Close(connection.generation()));
+        for answer in connection.close(cause) {
+            self.finish(now, answer);
+        }
+    }
+}
+
+/// A primary of a cluster.
+impl<S> NodeMachine<S> {
+    /// Takes out the requests for other primaries: those that were redirected, and those that wait
+    /// here although `has_moved` is true for them. With `ends_pauses`, also those that pause after
+    /// an error such as `TRYAGAIN`.
+    pub(crate) fn take_leaving(
+        &mut self,
+        ends_pauses: bool,
+        has_moved: impl Fn(&Request) -> bool,
+    ) -> Vec<Leaving<S>> {
+        let Some(shard) = &mut self.shard else {
+            return Vec::new();
+        };
+        let mut leaving = shard.take_leaving(ends_pauses);
+
+        let must_leave = |entry: &Entry<S>| {
+            // A probe, and a request that follows an `ASK`, are meant for this very server.
+            let is_probe = !entry.is_wanted();
+            !is_probe && !entry.asking && has_moved(&entry.request)
+        };
+        let releases = self.releases.take_moved(&self.phase, must_leave);
+        let waiting = self.waiting.take_if(must_leave);
+
+        for entry in releases.into_iter().chain(waiting) {
+            leaving.push(Leaving {
+                entry,
+                redirect: None,
+            });
+        }
+        leaving
+    }
+
+    /// Fails the requests that are on their way to another primary.
+    pub(crate) fn fail_leaving(&mut self, cause: &Cause) {
+        if let Some(shard) = &mut self.shard {
+            shard.give_up_all(cause, &mut self.out);
+        }
+    }
+
+    fn leaving(&self) -> impl Iterator<Item = &Entry<S>> {
+        self.shard.iter().flat_map(|shard| shard.entries())
+    }
+
+    /// Notes that the release of a token is on its way to any primary. If the acquire paused or
+    /// moved after that, it would lock the resource for a caller that has given up.
+    pub(crate) fn on_release_sent(&mut self, token: Token) {
+        let leaving = self.shard.iter_mut().flat_map(|shard| shard.entries_mut());
+        let written = self.connections.iter_mut().flat_map(Pipeline::entries_mut);
+
+        for entry in leaving.chain(written).chain(self.waiting.entries_mut()) {
+            if entry.request.token_of(Role::Acquire) == Some(token) {
+                entry.overtaken = true;
+            }
+        }
+    }
+
+    /// Takes a request from the machine of another primary.
+    pub(crate) fn adopt(&mut self, now: Instant, mut entry: Entry<S>) {
+        if self.is_closed() {
+            self.out.give_up(entry, Cause::new(CauseKind::Closed));
+            return;
+        }
+
+        // Behind its own release, an acquire would leave a key without a holder.
+        if entry.overtaken && entry.request.role == Role::Acquire {
+            self.out.give_up(entry, Cause::new(CauseKind::Timeout));
+            return;
+        }
+
+        if let Some(repeat) = &mut entry.repeat {
+            // `repeat_release` counts a failure, but this release has only moved.
+            repeat.failures = repeat.failures.saturating_sub(1);
+
+            let is_urgent = true;
+            self.prepare_connection(now, &entry.request, is_urgent);
+            self.repeat_release(now, entry, LastTry::Replied);
+            return;
+        }
+
+        // The request was cancelled on its way.
+        if !entry.is_wanted() {
+            return;
+        }
+
+        let options = SendOptions {
+            reply_timeout: entry.reply_timeout,
+            ..SendOptions::default()
+        };
+        match self.admit(now, &mut entry, options) {
+            Ok(()) => self.waiting.insert(entry),
+            Err(cause) => self.finish(now, entry.answer(Err(Fault::NotExecuted(cause)))),
+        }
+    }
+
+    /// Finds out whether the server replies. `is_replaced` says that it has lost all its slots.
+    pub(crate) fn check_shard(&mut self, now: Instant, is_replaced: bool) -> ShardHealth {
+        let is_waiting = self.lacks_connection() || self.unanswered() > 0;
+        let Some(shard) = &mut self.shard else {
+            return ShardHealth::default();
+        };
+        let check = shard.check(now, is_waiting, is_replaced, &mut self.out);
+
+        // The promoted replica may lack the last releases.
+        if is_replaced {
+            self.releases.repeat_recent(now);
+        }
+        if check.is_gone {
+            self.leave_replaced_primary(now);
+        }
+
+        ShardHealth {
+            doubts_map: check.doubts_map,
+            is_waiting,
+            is_watching: false,
+            has_requests: self.unanswered() > 0 || self.has_pending_releases(),
+        }
+    }
+
+    /// Returns whether the node is in use, and has no connection that is known to work.
+    fn lacks_connection(&self) -> bool {
+        match self.phase {
+            Phase::Idle => false,
+            Phase::Up if self.connections.replied_at().is_some() => false,
+            // The successor of an old connection has no reply until its first request, seconds
+            // later. That is suspect only after a failure, or while a retired one lacks replies.
+            Phase::Up => self.backoff.has_failed() || !self.connections.retired().is_empty(),
+            _ => true,
+        }
+    }
+
+    /// Closes all connections, so that callers go on at the new primary before their deadlines.
+    fn leave_replaced_primary(&mut self, now: Instant) {
+        let cause = Cause::described(
+            CauseKind::Disconnected,
+            "the cluster has replaced this primary",
+        );
+        while let Some(generation) = self.connections.oldest() {
+            self.on_broken(now, generation, cause.clone());
+        }
+        self.releases.forget_asks();
+    }
+
+    /// Probes an idle server for as long as a key that it has released would exist. Returns whether
+    /// that is still so.
+    ///
+    /// If the server fails, its replica may have the key and not the release. Without a request,
+    /// the node would not learn of the failover, and not repeat the release.
+    pub(crate) fn watch_releases(&mut self, now: Instant) -> bool {
+        let Some(shard) = &mut self.shard else {
+            return false;
+        };
+        let Some(release) = self.releases.last_recent(now) else {
+            return false;
+        };
+        if !shard.watches(release) {
+            return false;
+        }
+
+        if let Some(probe) = shard.poll_probe(now, &release.request) {
+            self.probe(now, &probe);
+        }
+        true
+    }
+
+    /// Makes the last releases pending, so that they go to the primary of their slot.
+    pub(crate) fn repeat_recent_releases(&mut self, now: Instant) {
+        self.releases.repeat_recent(now);
+    }
+}
+
+/// Failovers by sentinels.
+impl<S> NodeMachine<S> {
+    /// Returns the verdict of the sentinels, if the node has any.
+    pub(crate) fn verdict(&self) -> Option<&Verdict> {
+        Some(&self.sentinels.as_ref()?.failover.view().verdict)
+    }
+
+    /// Takes what the sentinels say, and acts on it.
+    pub(crate) fn on_view(&mut self, now: Instant, view: &View) {
+        let Some(sentinels) = &mut self.sentinels else {
+            return;
+        };
+        let change = sentinels.failover.on_view(now, view);
+
+        // The primary is about as far away as its sentinels.
+        self.dialer.raise_timeout(view.open_time.saturating_mul(2));
+
+        if change != ViewChange::None && !self.is_closed() {
+            self.on_verdict(now, &view.verdict, change);
+        }
+        self.deliver_held(now);
+    }
+
+    /// Acts on a new verdict: leaves a primary that is replaced, and dials the one that is named.
+    fn on_verdict(&mut self, now: Instant, verdict: &Verdict, change: ViewChange) {
+        if let Verdict::Primary(primary) = verdict {
+            self.health.tracker().set_primary(primary.name());
+        }
+
+        if let ViewChange::Failover { has_moved } = change {
+            self.out.push(Output::Failover { has_moved });
+            if self.phase != Phase::Idle {
+                self.begin_failover(now);
+            }
+        }
+
+        // A running dial is replaced too, because it follows the previous verdict.
+        let needs_dial = match self.phase {
+            Phase::Connecting | Phase::Failover => *verdict != Verdict::Failover,
+            Phase::Down(_) => matches!(verdict, Verdict::Primary(_)),
+            _ => false,
+        };
+        if needs_dial {
+            self.connect(now);
+        }
+    }
+
+    /// Closes all connections, so that no reply of the old primary counts. Requests wait for the
+    /// next primary.
+    fn begin_failover(&mut self, now: Instant) {
+        self.phase = Phase::Failover;
+        self.dialer.cancel(&mut self.out);
+
+        let cause = failover_cause(CauseKind::Disconnected);
+        self.fail_held(now, &cause);
+        self.close_all(now, &cause);
+        self.report_down(now, failover_cause(CauseKind::Unreachable));
+
+        // The next primary has not failed yet, but may lack the last releases.
+        self.backoff.forget_failures();
+        self.releases.repeat_recent(now);
+        self.wake_for_waiting();
+    }
+
+    /// Returns whether the sentinels have been busy with a failover, or may have been, at any time
+    /// within the last `span`.
+    pub(crate) fn had_failover(&self, now: Instant, span: Duration) -> bool {
+        let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref() else {
+            return false;
+        };
+
+        let primary = self.health.tracker().state(now);
+        let checking_since = self
+            .connections
+            .current()
+            .and_then(Pipeline::checking_since);
+        failover.had_failover(now, span, &primary)
+            || evidence.was_missing(now, span, checking_since)
+    }
+}
+
+/// Replies that are held until there is evidence.
+impl<S> NodeMachine<S> {
+    /// Returns whether replies need the confirmation of replicas at present.
+    #[inline]
+    pub(crate) fn asks_replicas(&self) -> bool {
+        self.connections
+            .current()
+            .is_some_and(Pipeline::is_checking)
+    }
+
+    fn evidence(&self) -> Option<&Evidence<S>> {
+        Some(&self.sentinels.as_ref()?.evidence)
+    }
+
+    /// Returns the requests whose replies are held.
+    pub(super) fn held(&self) -> impl Iterator<Item = &Entry<S>> {
+        self.evidence().into_iter().flat_map(Evidence::entries)
+    }
+
+    /// Asks for evidence ahead of a write, so that it comes together with the replies.
+    #[inline]
+    fn expect_evidence(&mut self, now: Instant) {
+        if let Some(sentinels) = &self.sentinels
+            && self.can_write()
+        {
+            let reply_at = now.saturating_add(sentinels.failover.view().reply_time);
+            self.ask_sentinels(now, reply_at);
+            self.plan_checks(now, CheckScope::All);
+        }
+    }
+
+    /// Takes the result of a batch's check, if it had one. Then delivers the held replies that
+    /// count, and asks for evidence for the others.
+    #[inline]
+    fn update_evidence(&mut self, now: Instant, batch: BatchId, checked: Option<Checked>) {
+        let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref_mut() else {
+            return;
+        };
+        if checked.is_none() && evidence.is_empty() {
+            return;
+        }
+
+        if let Some(checked) = checked {
+            let findings = evidence.on_checked(now, failover.view(), batch, checked);
+            for name in findings.seen_again {
+                self.out.push(Output::ReplicaOnline(name));
+            }
+            match findings.wait {
+                WaitPermission::Refused(cause) => self.out.push(Output::WaitRefused(Some(cause))),
+                WaitPermission::Restored => self.out.push(Output::WaitRefused(None)),
+                WaitPermission::Unchanged => {}
+            }
+        }
+
+        self.ask_sentinels(now, now);
+        self.deliver_held(now);
+    }
+
+    /// Passes on the held replies that have their evidence, and plans checks for the others.
+    fn deliver_held(&mut self, now: Instant) {
+        let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref_mut() else {
+            return;
+        };
+
+        let counted = evidence.take_counted(now, failover.view());
+        if let Some(review_at) = evidence.next_review() {
+            self.out.wake_at(review_at);
+        }
+        for held in counted {
+            self.finish(now, held.into_answer());
+        }
+
+        self.plan_checks(now, CheckScope::Unchecked);
+        self.close_finished();
+    }
+
+    /// If a review of the held replies is due, fails those whose time is nearly over, and asks
+    /// again for evidence for the others.
+    fn review_held(&mut self, now: Instant) {
+        let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref_mut() else {
+            return;
+        };
+        let current = self.connections.current().map(Pipeline::generation);
+        let Some(review) = evidence.review(now, failover.view(), current) else {
+            return;
+        };
+
+        for expired in review.expired {
+            if let Some(copy) = expired.repetition {
+                self.repeat_release(now, copy, LastTry::Replied);
+            }
+            self.finish(now, expired.answer);
+        }
+
+        if review.is_sentinel_late {
+            self.ask_sentinels(now, now);
+        }
+        self.plan_checks(now, CheckScope::All);
+        self.deliver_held(now);
+    }
+
+    /// Asks for reports that cover a reply which was read at `reply_at`, or is expected then.
+    fn ask_sentinels(&mut self, now: Instant, reply_at: Instant) {
+        let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref_mut() else {
+            return;
+        };
+
+        let generation = self.connections.last_generation();
+        if let Some(until) = evidence.plan_query(now, failover.view(), generation, reply_at) {
+            self.out.push_unless_repeated(Output::AskSentinels(until));
+        }
+    }
+
+    /// Puts a check behind the requests of each connection that needs one.
+    fn plan_checks(&mut self, now: Instant, scope: CheckScope) {
+        let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref() else {
+            return;
+        };
+
+        let last_generation = self.connections.last_generation();
+        for connection in self.connections.iter_mut() {
+            // Only the connection in use takes waiting requests into the batch with the check.
+            let is_in_use = connection.generation() == last_generation;
+            let count = if is_in_use { MAX_BATCH } else { 0 };
+            let waiting = self.waiting.entries().iter().take(count);
+
+            let check = evidence.next_check(now, failover.view(), scope, connection, waiting);
+            if let Some(check) = check {
+                connection.plan_check(check);
+            }
+        }
+    }
+
+    /// Drops a held reply, and returns the sink of its request.
+    fn cancel_held(&mut self, id: RequestId) -> Option<S> {
+        let held = self.sentinels.as_mut()?.evidence.remove(id)?;
+        let read_at = held.read_at();
+        let answer = held.into_answer();
+
+        // If it is that of a release, a failover may still undo the release.
+        self.releases.remember(read_at, &answer);
+        answer.into_sink()
+    }
+
+    /// Ends the requests whose replies are held, as if these had been lost.
+    fn fail_held(&mut self, now: Instant, cause: &Cause) {
+        let Some(sentinels) = &mut self.sentinels else {
+            return;
+        };
+
+        for held in sentinels.evidence.take_all() {
+            let fault = Fault::Unknown(cause.clone());
+            self.finish(now, held.into_answer().replace(fault));
+        }
+    }
+}
+
+/// The parts that tests read.
+#[cfg(test)]
+impl<S> NodeMachine<S> {
+    pub(super) const fn phase(&self) -> &Phase {
+        &self.phase
+    }
+
+    pub(super) const fn connections(&self) -> &ConnectionSet<S> {
+        &self.connections
+    }
+
+    pub(super) const fn age(&self) -> &ConnectionAge {
+        &self.age
+    }
+
+    pub(super) const fn host(&self) -> &HostTrust {
+        &self.host
+    }
+
+    pub(super) const fn waiting(&self) -> &WaitingRequests<S> {
+        &self.waiting
+    }
+
+    pub(super) const fn releases(&self) -> &PendingReleases<S> {
+        &self.releases
     }
 }

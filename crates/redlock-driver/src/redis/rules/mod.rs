@@ -5,25 +5,40 @@
 //!   on_replies, on_dialled, ... ─▶  NodeMachine  ──▶ take_replies   replies for the callers
 //!   handle_timeout ──────────────▶               ──▶ poll_output    dial, close
 //! ```
+//!
+//! The machine is made of parts that own their state, and do not know the machine:
+//!
+//! | module | what it decides |
+//! | --- | --- |
+//! | [`connections`] | when a connection is opened, tested, trusted, replaced and closed |
+//! | [`requests`] | which requests are admitted, wait, or are sent again |
+//! | [`pipeline`] | what is written on one connection, and which reply belongs to which request |
+//! | [`health`] | whether users see the node as down |
+//! | [`shard`] | what a primary of a cluster does after a redirect or a failover |
+//!
+//! The parts for a node with sentinels are in `redis/sentinel/rules/`.
 
-mod cluster_redirects;
-mod dns_changes;
-mod host_name;
-mod idle_connection;
+mod connections;
+mod health;
+mod jitter;
 mod machine;
+mod options;
+mod outbox;
+mod phase;
 pub(super) mod pipeline;
-mod reconnect;
-mod repeated_releases;
 mod requests;
-mod sentinel;
-mod timeouts;
+mod shard;
 
-pub(super) use self::cluster_redirects::{CHECK_INTERVAL, MOST_REDIRECTS, ShardHealth};
-pub(super) use self::idle_connection::Patience;
-pub(super) use self::machine::{NodeMachine, Output, Reason};
 #[cfg(test)]
-pub(super) use self::reconnect::MOST_RETIRED;
-pub(super) use self::requests::UNMANAGED_TIMEOUT;
+pub(super) use self::connections::set::MAX_RETIRED;
+pub(super) use self::machine::NodeMachine;
+pub(super) use self::options::{MachineOptions, ServerKind};
+pub(super) use self::outbox::{Output, Reason};
+pub(super) use self::requests::admission::UNMANAGED_TIMEOUT;
+pub(super) use self::requests::redirects::{CHECK_INTERVAL, MAX_REDIRECTS};
+pub(super) use self::shard::{Leaving, ShardHealth};
 
+#[cfg(test)]
+mod testing;
 #[cfg(test)]
 mod tests;

@@ -1,23 +1,28 @@
-//! Runs the machine with random requests, replies, faults and times, and judges it by the bytes that it writes.
+//! Runs the machine with random requests, replies, faults and times, and judges it by the bytes
+//! that it writes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::BuildHasher as _;
 use std::io;
+use std::iter;
+use std::sync::Arc;
 use std::time::Duration;
 
 use foldhash::quality::FixedState;
 use redis::Value;
 use redlock_core::{Cause, CauseKind, Fault, Instant, Reply, Token, script};
 
-use super::pipeline::{BatchId, CallResult};
-use super::repeated_releases::MOST_PENDING;
-use super::{MOST_RETIRED, NodeMachine, Output};
+use super::pipeline::{BatchId, CallResult, Delivery, Entry, Repeat};
+use super::requests::repeated_releases::MAX_PENDING;
+use super::testing::at;
+use super::{CHECK_INTERVAL, MAX_RETIRED, MachineOptions, NodeMachine, Output, ServerKind};
 use crate::redis::connect::Resolved;
 use crate::redis::sentinel::{Primary, Verdict, View};
 use crate::redis::testing::{delayed_release, delete, extend, fenced, on_two_keys, set, words};
 use crate::request::{Request, RequestId, Role, SendOptions};
 
-/// Names a request: its role as a number, and its token. Each token has one request of each role at most.
+/// Names a request: its role as a number, and its token. Each token has one request of each role at
+/// most.
 type Name = (u8, u8);
 
 const ACQUIRE: u8 = Role::Acquire as u8;
@@ -29,6 +34,7 @@ type Written = (BatchId, Vec<Vec<Name>>, Vec<String>);
 
 struct World {
     machine: NodeMachine<Name>,
+    is_unmanaged: bool,
     seed: u64,
     draws: u64,
     now: u64,
@@ -49,22 +55,19 @@ struct World {
 impl World {
     fn new(seed: u64) -> Self {
         let is_unmanaged = seed.is_multiple_of(4);
-        let mut machine = if is_unmanaged {
-            NodeMachine::unmanaged()
-        } else {
-            NodeMachine::new(None)
+        let machine = match seed % 4 {
+            0 => NodeMachine::unmanaged(seed),
+            1 => started(ServerKind::Sentinel, seed),
+            _ => started(ServerKind::Standalone, seed),
         };
-        machine.seed(seed);
         let connections = is_unmanaged
             .then_some((0, VecDeque::new()))
             .into_iter()
             .collect();
         let (sent, awaited, executions, released, seen) = Default::default();
-        if seed % 4 == 1 {
-            machine.follow_sentinels();
-        }
         let mut world = Self {
             machine,
+            is_unmanaged,
             seed,
             draws: 0,
             now: 0,
@@ -81,7 +84,7 @@ impl World {
         world
     }
 
-    /// Passes a view that vouches for all replies so far.
+    /// Passes a view that covers all replies so far.
     fn name_primary(&mut self) {
         let verdict = Verdict::Primary(Primary {
             host: "server".into(),
@@ -117,7 +120,7 @@ impl World {
                 self.pass(millis);
             }
             18 => self.cancel(),
-            _ if !self.machine.is_unmanaged && self.below(4) == 0 => {
+            _ if !self.is_unmanaged && self.below(4) == 0 => {
                 // A failover of 100 ms.
                 self.term += 1;
                 self.machine.on_view(
@@ -183,18 +186,18 @@ impl World {
         let Some(batch) = self.machine.poll_write(self.now()) else {
             // A fallback may have refused all that waited.
             return assert!(
-                !can_write || (self.machine.host.is_fallback() && !self.machine.can_write())
+                !can_write || (self.machine.host().is_fallback() && !self.machine.can_write())
             );
         };
-        let is_fallback =
-            self.machine.host.is_fallback() && self.machine.is_current(batch.id.generation);
+        let is_fallback = self.machine.host().is_fallback()
+            && self.machine.connections().is_current(batch.id.generation);
         let commands: Vec<_> = batch
             .commands
             .to_pipeline()
             .cmd_iter()
             .map(|it| names(&words(it)))
             .collect();
-        assert!(commands.len() == 1 || !self.machine.is_unmanaged);
+        assert!(commands.len() == 1 || !self.is_unmanaged);
         let before = self
             .connections
             .get_mut(&batch.id.generation)
@@ -239,11 +242,12 @@ impl World {
 
     /// Ends the oldest call on one of the connections; on a user's connection, any call.
     fn reply(&mut self, may_fail: bool) {
-        let (connection, call) = (self.below(self.connections.len()), self.below(3));
+        let connection = self.below(self.connections.len());
+        let call = self.below(3);
         let Some(calls) = self.connections.values_mut().nth(connection) else {
             return;
         };
-        let call = if self.machine.is_unmanaged {
+        let call = if self.is_unmanaged {
             call.min(calls.len().saturating_sub(1))
         } else {
             0
@@ -305,7 +309,8 @@ impl World {
                 .machine
                 .on_dial_failed(self.now(), Cause::new(CauseKind::Unreachable));
         }
-        let (mut resolved, is_fallback) = (Resolved::default(), may_fail && self.below(8) == 0);
+        let is_fallback = may_fail && self.below(8) == 0;
+        let mut resolved = Resolved::default();
         resolved.failure = is_fallback.then(|| Cause::new(CauseKind::Unreachable));
         let Some(generation) = self.machine.on_dialled(self.now(), None, resolved) else {
             return assert!(is_fallback, "the dial was not cancelled");
@@ -324,31 +329,34 @@ impl World {
             self.machine.handle_timeout(self.now());
         }
         assert!(self.machine.next_timeout().is_none_or(|at| at > self.now()));
-        let ends = self.machine.waiting.iter().map(|it| {
-            it.timeout
-                .filter(|_| self.machine.is_up())
-                .unwrap_or(it.request.deadline)
+        let is_up = self.machine.phase().is_up();
+        let waiting = self.machine.waiting().entries();
+        let ends = waiting.iter().map(|entry| match entry.timeout {
+            Some(timeout) if is_up => timeout,
+            _ => entry.request.deadline,
         });
         let is_late = ends.min().is_some_and(|end| end <= self.now());
         assert!(
-            !is_late || self.machine.is_unmanaged,
+            !is_late || self.is_unmanaged,
             "a request waits beyond its deadline"
         );
     }
 
     fn take_outputs(&mut self) {
         while let Some(output) = self.machine.poll_output() {
-            assert!(!self.machine.is_unmanaged, "{output:?}");
+            assert!(!self.is_unmanaged, "{output:?}");
             match output {
                 Output::Dial | Output::CancelDial => self.is_dialling = output == Output::Dial,
                 Output::Close(generation) => {
-                    assert!(self.connections.remove(&generation).is_some())
+                    assert!(self.connections.remove(&generation).is_some());
                 }
-                Output::Health(_) => self.seen.extend(self.machine.is_down().then_some("down")),
+                Output::Health(_) => self
+                    .seen
+                    .extend(self.machine.phase().is_down().then_some("down")),
                 Output::Failover { .. } => self.seen.extend(["failover"]),
                 Output::AskSentinels(_) => {
                     self.seen
-                        .extend((self.machine.count_held() > 0).then_some("held reply"));
+                        .extend((self.machine.held().count() > 0).then_some("held reply"));
                 }
                 Output::Left(..)
                 | Output::Redial { .. }
@@ -360,7 +368,7 @@ impl World {
                 | Output::NotReplaced(_) => {}
             }
         }
-        assert!(self.connections.len() <= MOST_RETIRED + 1);
+        assert!(self.connections.len() <= MAX_RETIRED + 1);
         self.seen
             .extend((self.connections.len() > 2).then_some("several retired connections"));
         let mut replies = VecDeque::new();
@@ -378,13 +386,13 @@ impl World {
                 );
             }
         }
-        while self.machine.is_unmanaged && self.machine.can_write() {
+        while self.is_unmanaged && self.machine.can_write() {
             self.write();
         }
     }
 
-    /// Ends the faults. Then each request has its reply, each release is executed, and one connection is left
-    /// unless the node has not been used since it went down.
+    /// Ends the faults. Then each request has its reply, each release is executed, and one
+    /// connection is left unless the node has not been used since it went down.
     fn heal(&mut self) {
         for _ in 0..60 {
             self.pass(100);
@@ -400,14 +408,11 @@ impl World {
                 self.take_outputs();
             }
         }
-        assert!(
-            self.awaited.is_empty() && !self.machine.has_pending_releases(),
-            "{:?}",
-            self.awaited
-        );
+        assert!(self.awaited.is_empty(), "{:?}", self.awaited);
+        assert!(!self.machine.has_pending_releases());
         assert_eq!(
             (self.connections.len(), self.machine.unanswered()),
-            (usize::from(!self.machine.is_down()), 0)
+            (usize::from(!self.machine.phase().is_down()), 0)
         );
         for (_, token) in self.sent.range((RELEASE, 0)..) {
             let is_stored = self
@@ -420,6 +425,26 @@ impl World {
             );
         }
     }
+}
+
+fn started<S>(server: ServerKind, seed: u64) -> NodeMachine<S> {
+    let mut machine = NodeMachine::new(MachineOptions {
+        server,
+        ..MachineOptions::default()
+    });
+    machine.on_task_started(seed);
+    machine
+}
+
+fn shard<S>() -> NodeMachine<S> {
+    let last_id = Arc::default();
+    started(ServerKind::Shard { last_id }, 0)
+}
+
+fn replies_of<S>(machine: &mut NodeMachine<S>) -> VecDeque<Delivery<S>> {
+    let mut replies = VecDeque::new();
+    machine.take_replies(&mut replies);
+    replies
 }
 
 /// Reads which requests a command carries.
@@ -472,7 +497,8 @@ fn random_inputs_keep_the_rules() {
             }
             world.machine.close(world.now());
             world.take_outputs();
-            assert!(world.awaited.is_empty() && world.machine.next_timeout().is_none());
+            assert!(world.awaited.is_empty());
+            assert!(world.machine.next_timeout().is_none());
             world.seen
         });
         seen.extend(run.unwrap_or_else(|_| panic!("seed {seed}")));
@@ -493,54 +519,50 @@ fn random_inputs_keep_the_rules() {
 
 #[test]
 fn pending_releases_are_bounded_and_end_when_their_keys_must_have_expired() {
-    let at = |millis| Instant::from_epoch(Duration::from_millis(millis));
-    let mut machine = NodeMachine::new(None);
+    let mut machine = NodeMachine::new(MachineOptions::default());
     let send = |machine: &mut NodeMachine<()>, request: Request| {
         machine.send(at(0), request, (), SendOptions::default())
     };
     send(&mut machine, extend(1, 1));
     machine.on_dial_failed(at(0), Cause::new(CauseKind::Unreachable));
-    for deadline in 999..1_000 + MOST_PENDING as u64 {
+    for deadline in 999..1_000 + MAX_PENDING as u64 {
         send(&mut machine, delete(1, deadline));
     }
-    // The oldest was dropped. The next has its deadline, a ttl of a second, 1/32 of it for the clocks, and the margin.
-    for (now, left) in [(62_031, MOST_PENDING), (62_531, MOST_PENDING - 500)] {
+    // The oldest was dropped. The next has its deadline, a ttl of a second, 1/32 of it for the
+    // clocks, and the margin.
+    for (now, left) in [(62_031, MAX_PENDING), (62_531, MAX_PENDING - 500)] {
         machine.handle_timeout(at(now));
-        assert_eq!(machine.releases.waiting.len(), left);
+        assert_eq!(machine.releases().entries().count(), left);
     }
 }
 
 /// The task may get no processor between the end of the dial and its first write.
 #[test]
 fn request_that_has_its_connection_is_written_also_after_its_deadline() {
-    let at = |millis| Instant::from_epoch(Duration::from_millis(millis));
-    let mut machine = NodeMachine::new(None);
+    let mut machine = NodeMachine::new(MachineOptions::default());
     machine.send(at(0), set(1, 100), (), SendOptions::default());
     machine.on_dialled(at(99), None, Resolved::default());
     machine.handle_timeout(at(101));
-    assert!(machine.replies.is_empty() && machine.poll_write(at(101)).is_some());
+    assert!(replies_of(&mut machine).is_empty());
+    assert!(machine.poll_write(at(101)).is_some());
 }
 
 #[test]
 fn node_that_has_stopped_dialling_dials_for_a_release_that_times_out() {
-    let at = |millis| Instant::from_epoch(Duration::from_millis(millis));
-    let mut machine = NodeMachine::new(None);
+    let mut machine = NodeMachine::new(MachineOptions::default());
     machine.send(at(0), extend(1, 100), (), SendOptions::default());
     machine.send(at(0), delete(2, 20_000), (), SendOptions::default());
     machine.on_dialled(at(0), None, Resolved::default());
     while let Some(batch) = machine.poll_write(at(0)) {
         machine.on_written(batch.id);
     }
-    // The extension has no reply, so the connection is retired with the release on it. All dials fail.
+    // The extension has no reply, so the connection is retired with the release on it. All dials
+    // fail.
     let mut dials = Vec::new();
     while let Some(now) = machine.next_timeout().filter(|now| *now <= at(21_000)) {
-        machine.outputs.clear();
+        while machine.poll_output().is_some() {}
         machine.handle_timeout(now);
-        if machine
-            .outputs
-            .iter()
-            .any(|output| matches!(output, Output::Dial))
-        {
+        if iter::from_fn(|| machine.poll_output()).any(|output| output == Output::Dial) {
             dials.push(now);
             machine.on_dial_failed(now, Cause::new(CauseKind::Unreachable));
         }
@@ -551,11 +573,52 @@ fn node_that_has_stopped_dialling_dials_for_a_release_that_times_out() {
 #[test]
 fn connections_that_were_opened_together_are_replaced_at_different_times() {
     let seconds = (0..64).map(|seed| {
-        let mut machine = NodeMachine::new(None);
-        machine.seed(seed);
+        let mut machine = started(ServerKind::Standalone, seed);
         machine.send(Instant::EPOCH, extend(1, 100), (), SendOptions::default());
         machine.on_dialled(Instant::EPOCH, None, Resolved::default());
-        machine.replace_at.since_epoch().as_secs()
+
+        let end_of = |second: u64| at(1_000 * (second + 1)).saturating_sub(Duration::from_nanos(1));
+        (0..60)
+            .find(|second| machine.age().is_old(end_of(*second)))
+            .unwrap()
     });
     assert_eq!(seconds.collect::<BTreeSet<_>>(), (25..30).collect());
+}
+
+#[test]
+fn acquire_does_not_move_to_another_primary_behind_its_release() {
+    let mut old = shard();
+    for token in [1, 2] {
+        old.send(at(0), set(token, 10), token, SendOptions::default());
+    }
+    old.on_release_sent(delete(1, 10).token.unwrap());
+
+    let mut new = shard();
+    for leaving in old.take_leaving(true, |_| true) {
+        new.adopt(at(0), leaving.entry);
+    }
+
+    let waiting = new.waiting().entries().iter().map(|entry| entry.sink);
+    assert_eq!(Vec::from_iter(waiting), [Some(2)]);
+    let reply = replies_of(&mut new).pop_front().unwrap().into_parts();
+    assert!(matches!(reply, (1, _, Err(Fault::NotExecuted(_)))));
+}
+
+#[test]
+fn repeated_release_stays_at_the_target_of_an_ask_until_that_is_replaced() {
+    let mut machine = shard::<()>();
+    let mut entry = Entry::new(RequestId(1), delete(1, 10), None);
+    entry.repeat = Some(Repeat::until(machine.releases().key_expiry(&entry.request)));
+    entry.asking = true;
+    machine.adopt(at(0), entry);
+
+    let mut leaves = |check: u32, is_replaced, task_runs| {
+        machine.check_shard(Instant::from_epoch(check * CHECK_INTERVAL), is_replaced);
+        while task_runs && machine.poll_output().is_some() {}
+        !machine.take_leaving(true, |_| true).is_empty()
+    };
+    assert!(!(0..8).any(|check| leaves(check, false, true)));
+    // Checks do not count while the task of the node does not run.
+    assert!(!(8..20).any(|check| leaves(check, true, false)));
+    assert_eq!((20..30).find(|check| leaves(*check, true, true)), Some(24));
 }

@@ -1,6 +1,6 @@
 //! Finds a primary by asking all of its sentinels at the same time.
 //!
-//! What a node does with its requests during a failover is a rule of its machine: see `redis/rules/sentinel/`.
+//! What a node does with its requests during a failover is a rule of its machine: see `rules/failover.rs`.
 //!
 //! The `redis` crate has a sentinel client too. But it believes the first sentinel that replies, does not listen to
 //! events, and opens connections itself, on the runtime that it detects.
@@ -22,9 +22,10 @@ use redlock_core::{Cause, CauseKind, ConfigError, Instant, Party, Problem, print
 use self::group::Group;
 pub(crate) use self::group::Member;
 use self::queries::checked;
+pub(crate) use self::rules::evidence::{CheckScope, Evidence, WaitPermission};
+pub(crate) use self::rules::failover::{FailoverState, ViewChange};
 use self::rules::primary::SentinelMachine;
-pub(crate) use self::rules::replicas::{Candidates, Write, WriteKind};
-pub(crate) use self::rules::{Fallback, Primary, Verdict, View, failover_cause, reset_advice};
+pub(crate) use self::rules::{Primary, Verdict, View, failover_cause};
 use super::connect::dial::{Attempt, Progress, no_connection, within};
 use super::connect::server::Server;
 use super::connect::url::{is_tls, node_name};

@@ -37,10 +37,11 @@ pub(super) async fn dial<R: Connect>(
         ..
     } = &*shared;
     let progress = Progress::default();
-    let (limit, replicas) = shared.input(|machine, _| {
-        machine.progress = progress.clone();
-        (machine.connect_timeout, machine.replicas)
+    let limit = shared.input(|machine, _| {
+        machine.on_dial_started(progress.clone());
+        machine.connect_timeout()
     });
+    let replicas = options.replicas;
     let named = &match endpoint {
         Endpoint::Sentinel(sentinels) => {
             Some((sentinels, named_primary(&shared, sentinels, limit).await?))

@@ -8,7 +8,7 @@ use futures_channel::oneshot;
 use redlock_core::{Cause, CommandId, Fault, Instant, Reply};
 
 use super::node_task::{self, no_runtime};
-use super::shared::{ManagedOptions, Router, Shared, Sink, deliver};
+use super::shared::{ManagedOptions, Router, ShardLink, Shared, Sink, deliver};
 use crate::redis::connect::{DIAL_TIMEOUT, Progress, within};
 use crate::redis::endpoint::Endpoint;
 use crate::redis::rules::NodeMachine;
@@ -36,6 +36,7 @@ impl<R: Connect> ManagedConnection<R> {
             endpoint.into(),
             name,
             options,
+            None,
         ))))
     }
 
@@ -230,9 +231,8 @@ impl<R: Connect> ManagedConnection<R> {
             health,
             ..self.0.options
         };
-        let mut shared = Shared::new(self.0.runtime.clone(), endpoint, name, options);
-        shared.router = Some(router);
-        shared.lock().machine.join_cluster(last_id);
+        let shard = Some(ShardLink { router, last_id });
+        let shared = Shared::new(self.0.runtime.clone(), endpoint, name, options, shard);
         Arc::new(Self(Arc::new(shared)))
     }
 

@@ -39,8 +39,8 @@ pub(super) fn start<'a, R: Connect>(
     });
     state
         .machine
-        .seed(random_seed(&shared.runtime).unwrap_or_default());
-    let sentinels = SentinelLink::new(shared).inspect(|_| state.machine.follow_sentinels());
+        .on_task_started(random_seed(&shared.runtime).unwrap_or_default());
+    let sentinels = SentinelLink::new(shared);
     drop(state);
     let task = NodeTask {
         sentinels,
@@ -259,7 +259,7 @@ impl<R: Connect> NodeTask<R> {
         let uptime_from = asks_uptime.then(|| open.0.clone());
         shared
             .tracking
-            .set_timeout(shared.lock().machine.connect_timeout);
+            .set_timeout(shared.lock().machine.connect_timeout());
         let tracking = dial::check_tracking(Arc::clone(&shared), open.0.clone());
         let server = dial::watch_uptime(shared, generation, uptime_from);
         (self.watch, self.watched) = (Some(join(tracking, server).map(drop).boxed()), generation);

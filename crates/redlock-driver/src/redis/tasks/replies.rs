@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use redis::{RedisResult, Value};
 
-use crate::redis::rules::pipeline::LARGEST_BATCH;
+use crate::redis::rules::pipeline::MAX_BATCH;
 
 /// Counts the callers that one run of a node's task has woken.
 ///
@@ -53,7 +53,7 @@ impl WakeBudget {
     #[inline]
     pub(super) const fn is_spent(&self) -> bool {
         let share = self.unanswered.saturating_mul(self.nodes) / SHARE;
-        (self.callers > 0 && self.callers >= share) || self.replies >= LARGEST_BATCH
+        (self.callers > 0 && self.callers >= share) || self.replies >= MAX_BATCH
     }
 }
 
@@ -107,8 +107,8 @@ mod tests {
             (64, 1, 10),
             (64, 5, 53),
             (3, 5, 2),
-            (2_000, 3, LARGEST_BATCH),
-            (9, 0, LARGEST_BATCH),
+            (2_000, 3, MAX_BATCH),
+            (9, 0, MAX_BATCH),
         ] {
             let mut budget = WakeBudget::new(unanswered);
             let mut replies = 0;

@@ -1,6 +1,7 @@
 //! The machine of a node behind its mutex, shared by the callers and the task.
 
 use std::collections::VecDeque;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -10,7 +11,7 @@ use redlock_core::{Cause, CauseKind, Instant};
 use super::replies::BatchCall;
 use crate::redis::endpoint::Endpoint;
 use crate::redis::rules::pipeline::{Batch, BatchId, CallResult, Delivery};
-use crate::redis::rules::{NodeMachine, Patience};
+use crate::redis::rules::{MachineOptions, NodeMachine, ServerKind};
 use crate::redis::socket::{Connect, Connection as _};
 use crate::redis::tracking::TrackingConnection;
 use crate::request::{HealthTracker, ReplySink};
@@ -34,6 +35,13 @@ pub(super) struct Shared<R: Connect> {
     /// Set if the server is a primary of a cluster.
     pub(super) router: Option<Weak<dyn Router>>,
     state: Mutex<ManagedState<R::Connection>>,
+}
+
+/// What the node of one primary shares with the rest of its cluster.
+pub(super) struct ShardLink {
+    pub(super) router: Weak<dyn Router>,
+    /// The id of the last request to any primary.
+    pub(super) last_id: Arc<AtomicU64>,
 }
 
 /// Passes requests between the primaries of a cluster.
@@ -73,20 +81,34 @@ pub(super) type Sink = Arc<dyn ReplySink>;
 pub(super) type Locked<'a, R> = MutexGuard<'a, ManagedState<<R as Connect>::Connection>>;
 
 impl<R: Connect> Shared<R> {
+    /// Makes the state of a node that has no task yet. `shard` is set for a primary of a cluster.
     pub(super) fn new(
         runtime: R,
         endpoint: Endpoint,
         name: Arc<str>,
         options: ManagedOptions,
+        shard: Option<ShardLink>,
     ) -> Self {
         let tracking = Arc::new(TrackingConnection::new(
             runtime.clone(),
             endpoint.clone(),
             Arc::clone(&name),
         ));
-        let mut machine = NodeMachine::new(options.restart_guard);
-        (machine.replicas, machine.health) = (options.replicas, Arc::clone(&options.health));
-        machine.patience = endpoint.is_tls().then(Patience::default);
+
+        let router = shard.as_ref().map(|shard| Weak::clone(&shard.router));
+        let server = match (shard, &endpoint) {
+            (Some(ShardLink { last_id, .. }), _) => ServerKind::Shard { last_id },
+            (None, Endpoint::Sentinel(_)) => ServerKind::Sentinel,
+            (None, _) => ServerKind::Standalone,
+        };
+        let machine = NodeMachine::new(MachineOptions {
+            server,
+            is_tls: endpoint.is_tls(),
+            restart_guard: options.restart_guard,
+            replicas: options.replicas,
+            health: Arc::clone(&options.health),
+        });
+
         let state = Mutex::new(ManagedState {
             machine,
             is_dropped: false,
@@ -98,7 +120,7 @@ impl<R: Connect> Shared<R> {
             name,
             options,
             tracking,
-            router: None,
+            router,
             state,
         }
     }

@@ -33,13 +33,8 @@ type Machine = NodeMachine<oneshot::Sender<Result<Reply, Fault>>>;
 impl<C: Connection> UnmanagedConnection<C> {
     /// Makes a node of this connection, without I/O.
     pub(crate) fn new(connection: C, runtime: Option<AnyRuntime>) -> Arc<Self> {
-        let mut machine = Machine::unmanaged();
-        machine.seed(
-            runtime
-                .as_ref()
-                .and_then(|runtime| random_seed(runtime).ok())
-                .unwrap_or_default(),
-        );
+        let seed = runtime.as_ref().and_then(|it| random_seed(it).ok());
+        let machine = Machine::unmanaged(seed.unwrap_or_default());
         Arc::new(Self {
             connection,
             runtime,

@@ -50,13 +50,17 @@ const LAYERS: [(&str, &str, &str); 19] = [
         "redis/rules/",
         "pipeline verdicts slots connect socket codec request",
     ),
-    ("pipeline", "redis/rules/pipeline/", "connect codec request"),
     (
         "discovery",
         "redis/endpoint.rs redis/sentinel/ redis/cluster/members.rs",
         "verdicts slots connect socket codec runtime",
     ),
-    ("verdicts", "redis/sentinel/rules/", "codec"),
+    (
+        "verdicts",
+        "redis/sentinel/rules/",
+        "pipeline codec request",
+    ),
+    ("pipeline", "redis/rules/pipeline/", "connect codec request"),
     ("slots", "redis/cluster/slot_rules.rs", ""),
     ("connect", "redis/connect/", "socket codec request runtime"),
     ("socket", "redis/socket/", "codec request runtime"),
@@ -116,10 +120,7 @@ mod tests {
         assert_eq!(import("conformance/run.rs", "api/lease.rs"), 0);
         assert_eq!(import("api/lease.rs", "conformance/run.rs"), 1);
         assert_eq!(import("request/health.rs", "log_target.rs"), 0);
-        assert_eq!(
-            import("redis/rules/machine.rs", "redis/rules/requests.rs"),
-            0
-        );
+        assert_eq!(import("redis/rules/machine.rs", "redis/rules/outbox.rs"), 0);
         assert_eq!(
             import("redis/rules/machine.rs", "redis/cluster/slot_rules.rs"),
             0

@@ -1,11 +1,12 @@
 //! Batches: the commands that are written together.
 //!
-//! A batch is limited by its commands and by its bytes. Its replies are delivered when the last has come, so on a slow link the
-//! first reply of a large batch would count only after its timeout.
+//! A batch is limited by its commands and by its bytes. Its replies are delivered when the last has
+//! come, so on a slow link the first reply of a large batch would count only after its timeout.
 
 use std::collections::VecDeque;
 
 use redis::{RedisResult, Value};
+use redlock_core::{Cause, CauseKind, Fault};
 
 use super::entry::Entry;
 use crate::redis::codec::PackedPipeline;
@@ -14,7 +15,8 @@ use crate::redis::codec::PackedPipeline;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     Batches,
-    /// One request, and batches after its reply. So few commands run late when a frozen server goes on.
+    /// One request, and batches after its reply. So few commands run late when a frozen server goes
+    /// on.
     Trial,
     /// Each request by itself and at once, so that a slow shard of a cluster holds up no other.
     Singly,
@@ -42,7 +44,8 @@ pub(crate) struct CallResult {
     pub(crate) at_once: bool,
 }
 
-/// Decides how many requests a batch gets. Only the scripts of a queue have large arguments and replies.
+/// Decides how many requests a batch gets. Only the scripts of a queue have large arguments and
+/// replies.
 pub(super) struct BatchSize {
     /// The bytes of the largest recent reply to a claim.
     claim_reply: usize,
@@ -51,7 +54,7 @@ pub(super) struct BatchSize {
 impl BatchSize {
     pub(super) const fn new() -> Self {
         Self {
-            claim_reply: LARGEST_BATCH_BYTES / 16,
+            claim_reply: MAX_BATCH_BYTES / 16,
         }
     }
 
@@ -60,13 +63,13 @@ impl BatchSize {
     pub(super) fn count<'a, S: 'a>(&self, entries: impl Iterator<Item = &'a Entry<S>>) -> usize {
         let mut count = 0;
         let mut bytes = 0;
-        for entry in entries.take(LARGEST_BATCH) {
+        for entry in entries.take(MAX_BATCH) {
             bytes += entry.request.argument_bytes();
             if entry.request.is_claim() {
                 bytes += self.claim_reply;
             }
 
-            if bytes > LARGEST_BATCH_BYTES {
+            if bytes > MAX_BATCH_BYTES {
                 break;
             }
             count += 1;
@@ -92,12 +95,11 @@ impl BatchSize {
 
 /// Finds the reply to one claim. That of a joined claim is an element of its script's reply.
 fn reply_to_claim<'a, S>(entry: &Entry<S>, replies: &'a [Value]) -> Option<&'a Value> {
-    let (command, joined) = entry.place;
-    let reply = replies.get(usize::from(command))?;
+    let reply = replies.get(usize::from(entry.place.command))?;
 
-    match (joined, reply) {
+    match (entry.place.joined, reply) {
         (None, reply) => Some(reply),
-        (Some([index, _]), Value::Array(parts)) => parts.get(usize::from(index)),
+        (Some(joined), Value::Array(parts)) => parts.get(usize::from(joined.index)),
         (Some(_), _) => None,
     }
 }
@@ -109,8 +111,12 @@ const fn string_length(value: &Value) -> usize {
     }
 }
 
-/// How many commands are written together at most.
-pub(crate) const LARGEST_BATCH: usize = 256;
+/// The result of a request whose reply is not understood.
+pub(super) const UNEXPECTED: Fault = Fault::Unknown(Cause::new(CauseKind::UnexpectedReply));
 
-/// How many bytes of arguments and replies a batch of several requests has at most. At 100 Mbit/s they take 5 ms.
-const LARGEST_BATCH_BYTES: usize = 64 * 1_024;
+/// How many commands are written together at most.
+pub(crate) const MAX_BATCH: usize = 256;
+
+/// How many bytes of arguments and replies a batch of several requests has at most. At 100 Mbit/s
+/// they take 5 ms.
+const MAX_BATCH_BYTES: usize = 64 * 1_024;

@@ -1,16 +1,16 @@
-//! Asks which replicas have all that a connection has written: `WAIT` counts them, and `ROLE` names them.
+//! Asks which replicas have all that a connection has written: `WAIT` counts them, and `ROLE` names
+//! them.
 //!
-//! A check blocks its connection for a round trip to the replicas. So further requests wait for its end and share the next one, unless
-//! they fill a batch.
+//! A check blocks its connection for a round trip to the replicas. So further requests wait for its
+//! end and share the next one, unless they fill a batch.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
 use redis::Value;
-use redlock_core::{Cause, Instant, Reply};
+use redlock_core::{Cause, Reply};
 
-use super::Pipeline;
 use crate::redis::codec::{self, PackedPipeline, address_name, is_refusal};
 use crate::request::script_fault;
 
@@ -32,31 +32,21 @@ pub(crate) struct Checked {
     pub(crate) refusal: Option<Cause>,
 }
 
-impl<S> Pipeline<S> {
-    /// Whether a check has been written, and has no reply.
-    pub(crate) fn is_checking(&self) -> bool {
-        self.in_flight.iter().any(|batch| batch.checks)
-    }
-
-    /// Returns when the check was written that has no reply.
-    pub(crate) fn checking_since(&self) -> Option<Instant> {
-        let batch = self.in_flight.iter().find(|batch| batch.checks)?;
-        Some(batch.written_at)
-    }
+/// A replica in the reply to `ROLE`.
+struct OnlineReplica {
+    address: Arc<str>,
+    /// How much of the replication stream it has acknowledged.
+    offset: u64,
 }
 
 impl Check {
+    /// Appends `WAIT` and `ROLE`.
     pub(super) fn pack(self, out: &mut PackedPipeline) {
+        let replicas = self.replicas.to_string();
         // Zero would mean no limit.
-        let millis = self.timeout.as_millis().max(1);
-        out.push(
-            [
-                b"WAIT",
-                self.replicas.to_string().as_bytes(),
-                millis.to_string().as_bytes(),
-            ],
-            0,
-        );
+        let millis = self.timeout.as_millis().max(1).to_string();
+
+        out.push([b"WAIT", replicas.as_bytes(), millis.as_bytes()], 0);
         out.push([&b"ROLE"[..]], 0);
     }
 }
@@ -64,35 +54,49 @@ impl Check {
 impl Checked {
     /// Takes the last two replies of a batch. After an unexpected one, no replica has confirmed.
     pub(super) fn read(values: &mut Vec<Value>) -> Self {
-        let (Some(role), Some(wait)) = (values.pop(), values.pop()) else {
+        let Some(role) = values.pop() else {
             return Self::default();
         };
+        let Some(wait) = values.pop() else {
+            return Self::default();
+        };
+
         let count = match codec::reply(wait) {
             Reply::Int(count) => usize::try_from(count).unwrap_or(0),
             Reply::Error(error) => {
-                let refusal = Some(script_fault(error).cause().clone()).filter(is_refusal);
+                let cause = script_fault(error).cause().clone();
                 return Self {
-                    refusal,
+                    refusal: is_refusal(&cause).then_some(cause),
                     ..Self::default()
                 };
             }
             _ => 0,
         };
-        let (_, _, online): (Value, Value, Vec<Value>) =
-            redis::from_redis_value(role).unwrap_or_default();
-        let mut online: Vec<(String, u16, u64)> = online
-            .into_iter()
-            .filter_map(|it| redis::from_redis_value(it).ok())
-            .collect();
+
         // Offsets only grow, so the replicas that `WAIT` has counted are those with the highest.
-        online.sort_by_key(|(.., offset)| Reverse(*offset));
-        let mut names = online
-            .iter()
-            .map(|(host, port, _)| address_name(host, *port));
+        let mut online = online_replicas(role);
+        online.sort_by_key(|replica| Reverse(replica.offset));
+
+        let mut addresses = online.into_iter().map(|replica| replica.address);
+        let confirming = addresses.by_ref().take(count).collect();
+        let behind = addresses.collect();
         Self {
-            confirming: names.by_ref().take(count).collect(),
-            behind: names.collect(),
+            confirming,
+            behind,
             refusal: None,
         }
     }
+}
+
+/// Reads the replicas from a primary's reply to `ROLE`. Any other reply has none.
+fn online_replicas(role: Value) -> Vec<OnlineReplica> {
+    let (_role, _offset, replicas): (Value, Value, Vec<Value>) =
+        redis::from_redis_value(role).unwrap_or_default();
+
+    let read = |replica| {
+        let (host, port, offset): (String, u16, u64) = redis::from_redis_value(replica).ok()?;
+        let address = address_name(&host, port);
+        Some(OnlineReplica { address, offset })
+    };
+    replicas.into_iter().filter_map(read).collect()
 }

@@ -1,7 +1,8 @@
 //! A request at its node, with what its earlier tries may have done.
 //!
-//! A try ends as an [`Answer`]. The only ways from there to another try keep the doubt, and the only way to the caller
-//! applies it. So "may have been executed" never turns into "not executed".
+//! A try ends as an [`Answer`]. If it may have been executed, it leaves a *doubt*. The only ways
+//! from there to another try keep the doubt, and the only way to the caller applies it. So "may
+//! have been executed" never turns into "not executed".
 
 use std::time::Duration;
 
@@ -12,6 +13,9 @@ use crate::redis::connect::backoff;
 use crate::request::{Request, RequestId, Role, script_fault};
 
 /// A request that waits, or is written and not answered. `S` receives its reply.
+///
+/// Its public fields are plain data for the part that has the request. What its earlier tries may
+/// have done is private.
 pub(crate) struct Entry<S> {
     pub(crate) id: RequestId,
     pub(crate) request: Request,
@@ -28,19 +32,37 @@ pub(crate) struct Entry<S> {
     /// How many redirects of a cluster it has followed without a pause.
     pub(crate) redirects: u8,
     /// It was written on a connection that was idle and not tested.
-    pub(crate) after_silence: bool,
+    pub(crate) written_untested: bool,
     /// Chosen when the request is first written on a connection.
     pub(super) syntax: Option<SyntaxFallback>,
-    /// Which command of its batch carries it, and if that joins several requests, which of how many it is.
-    pub(super) place: (u16, Option<[u8; 2]>),
+    /// Set when it is written.
+    pub(super) place: ReplyPlace,
     /// A script for several deletes did not find its token.
-    pub(super) missed: bool,
+    pub(super) missed_when_joined: bool,
     /// Another try would come behind the release of its token.
     pub(crate) overtaken: bool,
+    /// An earlier try has ended.
     is_retry: bool,
+    /// It is a release, and a copy has taken over its repetitions.
     is_copied: bool,
     /// Why another try may have been executed.
     doubt: Option<Box<Cause>>,
+}
+
+/// Where the reply to a request is among those to its batch.
+#[derive(Clone, Copy)]
+pub(super) struct ReplyPlace {
+    /// The index of the command that carries the request.
+    pub(super) command: u16,
+    /// Set if that command carries several requests.
+    pub(super) joined: Option<JoinedPlace>,
+}
+
+/// Which of how many requests of one script a request is.
+#[derive(Clone, Copy)]
+pub(super) struct JoinedPlace {
+    pub(super) index: u8,
+    pub(super) count: u8,
 }
 
 /// The state of a release that is sent again until its reply is final.
@@ -57,9 +79,24 @@ pub(crate) struct Answer<S> {
 }
 
 /// The reply for a caller.
-pub(crate) struct Delivery<S>(S, CommandId, Result<Reply, Fault>);
+pub(crate) struct Delivery<S> {
+    sink: S,
+    id: CommandId,
+    reply: Result<Reply, Fault>,
+}
+
+impl Repeat {
+    /// Returns the state with which the repetitions of a release begin.
+    pub(crate) fn until(give_up_at: Instant) -> Box<Self> {
+        Box::new(Self {
+            give_up_at,
+            failures: 0,
+        })
+    }
+}
 
 impl<S> Entry<S> {
+    /// Makes the entry of a request that has had no try.
     #[inline]
     pub(crate) const fn new(id: RequestId, request: Request, sink: Option<S>) -> Self {
         Self {
@@ -71,10 +108,13 @@ impl<S> Entry<S> {
             repeat: None,
             asking: false,
             redirects: 0,
-            after_silence: false,
+            written_untested: false,
             syntax: None,
-            place: (0, None),
-            missed: false,
+            place: ReplyPlace {
+                command: 0,
+                joined: None,
+            },
+            missed_when_joined: false,
             overtaken: false,
             is_retry: false,
             is_copied: false,
@@ -82,21 +122,65 @@ impl<S> Entry<S> {
         }
     }
 
-    /// Whether a caller or the node waits for the reply.
+    /// Makes a request without a caller that changes nothing, and shows whether the server replies.
+    pub(crate) fn probe_for(request: &Request) -> Self {
+        Self::new(RequestId::default(), request.to_probe(), None)
+    }
+
+    /// Returns whether its timeout has passed.
+    pub(crate) fn is_late(&self, now: Instant) -> bool {
+        self.timeout.is_some_and(|timeout| now >= timeout)
+    }
+
+    /// If its timeout has passed, lets it count from the last reply of the server instead.
+    pub(crate) fn extend_timeout_if_late(&mut self, now: Instant, replied_at: Instant) {
+        if let Some(timeout) = self.timeout
+            && now >= timeout
+        {
+            let extended = replied_at.saturating_add(self.reply_timeout);
+            self.timeout = Some(timeout.max(extended));
+        }
+    }
+
+    /// Corrects a delayed release, which lets its key expire at a set time, for a write at `now`.
+    /// With its first ttl, a release that is written late would keep the key beyond that time.
+    #[inline]
+    pub(super) fn shorten_delayed_release(&mut self, now: Instant) {
+        let Some(release) = self.request.delayed() else {
+            return;
+        };
+
+        match release.ttl(now) {
+            Some(left) => self.request.ttl = self.request.ttl.map(|ttl| ttl.min(left)),
+            // The time has passed, so the key is deleted.
+            None => {
+                self.request = self.request.to_delete();
+                self.syntax = None;
+            }
+        }
+    }
+
+    /// Returns whether it may share a script with other requests. A repetition is sent alone, and
+    /// `ASKING` holds for one command only.
+    pub(super) const fn may_be_joined(&self) -> bool {
+        self.is_first_try() && !self.asking
+    }
+
+    /// Returns whether a caller or the node waits for the reply.
     pub(crate) const fn is_wanted(&self) -> bool {
         self.sink.is_some() || self.repeat.is_some()
     }
 
-    pub(crate) const fn is_first_try(&self) -> bool {
+    const fn is_first_try(&self) -> bool {
         !self.is_retry && !self.is_copied
     }
 
-    /// Whether another try may have been executed.
+    /// Returns whether another try may have been executed.
     pub(super) const fn has_doubt(&self) -> bool {
         self.doubt.is_some()
     }
 
-    /// Whether this is a release that has to be repeated if this try fails.
+    /// Returns whether this is a release that has to be repeated if this try fails.
     pub(crate) fn is_open_release(&self) -> bool {
         self.request.role == Role::Release && self.is_wanted() && !self.is_copied
     }
@@ -107,43 +191,59 @@ impl<S> Entry<S> {
         Answer { entry: self, reply }
     }
 
-    /// Returns the repetition of a release that has no reply in time. Either of the two may be executed first.
+    /// Returns the repetition of a release that has no reply in time. Either of the two may be
+    /// executed first.
     pub(crate) fn copy_after_timeout(&mut self) -> Self {
-        self.doubt
-            .get_or_insert_with(|| Box::new(Cause::new(CauseKind::Timeout)));
-        self.copy(true)
+        self.add_doubt(Cause::new(CauseKind::Timeout));
+        self.copy_with_worker()
     }
 
-    /// Returns a second release without a caller, for another connection. Either of the two may be executed first.
+    /// Returns a second release without a caller, for another connection. Either of the two may be
+    /// executed first.
     pub(crate) fn duplicate(&mut self) -> Self {
-        self.doubt
-            .get_or_insert_with(|| Box::new(Cause::new(CauseKind::Timeout)));
+        self.add_doubt(Cause::new(CauseKind::Timeout));
         Self {
             asking: self.asking,
             ..Self::new(self.id, self.request.clone(), None)
         }
     }
 
-    /// Whether a repetition is sent within the first half of the time for the reply, however long its pause is.
+    /// Returns whether a repetition is sent within the first half of the time for the reply,
+    /// however long its pause is.
     fn has_time_to_repeat(&self, now: Instant) -> bool {
         let failures = self.repeat.as_ref().map_or(0, |repeat| repeat.failures);
         let pause = backoff::pause(failures.saturating_sub(1), backoff::NEEDED, u64::MAX);
         self.request.deadline.saturating_since(now) > pause.saturating_add(self.reply_timeout / 2)
     }
 
-    fn copy(&mut self, may_wait: bool) -> Self {
+    /// Notes that a try may have been executed. The first cause stays.
+    fn add_doubt(&mut self, cause: Cause) {
+        self.doubt.get_or_insert_with(|| Box::new(cause));
+    }
+
+    /// Returns a copy without a caller, which takes over the repetitions of this release.
+    fn copy(&mut self) -> Self {
         self.is_copied = true;
-        // A worker must learn whether its item is completed. A lease needs the fault at once, to decide at quorum.
-        let sink = self.sink.take_if(|_| may_wait && self.request.is_script());
-        let (repeat, doubt) = (self.repeat.take(), self.doubt.clone());
         Self {
-            repeat,
-            doubt,
+            repeat: self.repeat.take(),
+            doubt: self.doubt.clone(),
             reply_timeout: self.reply_timeout,
             asking: self.asking,
             is_retry: true,
-            ..Self::new(self.id, self.request.clone(), sink)
+            ..Self::new(self.id, self.request.clone(), None)
         }
+    }
+
+    /// Returns a copy that also takes over the caller, if that is the worker of a queue.
+    ///
+    /// A worker must learn whether its item is completed. A lease needs the fault at once, to
+    /// decide at quorum.
+    fn copy_with_worker(&mut self) -> Self {
+        let mut copy = self.copy();
+        if self.request.is_script() {
+            copy.sink = self.sink.take();
+        }
+        copy
     }
 }
 
@@ -157,20 +257,48 @@ impl<S> Answer<S> {
         &self.reply
     }
 
-    /// Whether all tries have certainly not been executed.
+    /// Returns whether all tries have certainly not been executed.
     pub(crate) fn is_not_executed(&self) -> bool {
         self.entry.doubt.is_none() && matches!(self.fault(), Some(Fault::NotExecuted(_)))
     }
 
-    /// Whether this is a release of which one try may have removed the key, and that is not sent again.
+    /// Returns whether this is a release of which one try may have removed the key, and that is not
+    /// sent again.
     #[inline]
     pub(crate) fn may_have_removed_key(&self) -> bool {
-        self.entry.request.role == Role::Release
-            && match &self.reply {
-                Ok(Reply::Int(0)) => self.entry.has_doubt(),
-                Ok(reply) => *reply == Reply::Int(1),
-                Err(fault) => fault.cause().kind() == CauseKind::NotReplicated,
-            }
+        if self.entry.request.role != Role::Release {
+            return false;
+        }
+
+        match &self.reply {
+            Ok(Reply::Int(1)) => true,
+            Ok(Reply::Int(0)) => self.entry.has_doubt(),
+            Ok(_) => false,
+            Err(fault) => fault.cause().kind() == CauseKind::NotReplicated,
+        }
+    }
+
+    /// Returns whether its connection has broken, and it may get one more try on the next while
+    /// its caller waits.
+    #[inline]
+    pub(crate) fn may_retry_after_disconnect(&self) -> bool {
+        let Err(fault) = &self.reply else {
+            return false;
+        };
+        if fault.cause().kind() != CauseKind::Disconnected {
+            return false;
+        }
+
+        // The second reply to a delayed release is as good as the first.
+        let is_unsent = matches!(fault, Fault::NotExecuted(_));
+        let is_harmless = is_unsent || self.entry.request.delayed().is_some();
+
+        is_harmless && self.entry.sink.is_some() && self.entry.is_first_try()
+    }
+
+    /// Drops the result, and returns the sink of the caller.
+    pub(crate) fn into_sink(self) -> Option<S> {
+        self.entry.sink
     }
 
     /// Puts a fault in the place of a reply that must not count.
@@ -195,48 +323,64 @@ impl<S> Answer<S> {
         }
     }
 
-    /// Returns the repetition of a release. Near its deadline the caller gets the server's refusal, which says more than a
-    /// timeout.
+    /// Returns the repetition of a release. Near its deadline the caller gets the server's refusal,
+    /// which says more than a timeout.
     pub(crate) fn copy(&mut self, now: Instant) -> Entry<S> {
         self.keep_doubt();
-        self.entry
-            .copy(self.reply.is_err() || self.entry.has_time_to_repeat(now))
+
+        if self.reply.is_err() || self.entry.has_time_to_repeat(now) {
+            self.entry.copy_with_worker()
+        } else {
+            self.entry.copy()
+        }
     }
 
-    /// Returns the repetition of a release whose reply lacks evidence. Its caller does not wait for that.
+    /// Returns the repetition of a release whose reply lacks evidence. Its caller does not wait for
+    /// that.
     pub(crate) fn copy_unconfirmed(&mut self) -> Entry<S> {
         self.keep_doubt();
-        self.entry.copy(false)
+        self.entry.copy()
     }
 
     /// Returns what all tries together mean, if a caller waits for that.
     #[inline]
     pub(crate) fn finish(mut self) -> Option<Delivery<S>> {
         if let Some(doubt) = self.entry.doubt.take() {
-            if let Some(fault) = self.fault() {
-                self.reply = Err(Fault::Unknown(fault.cause().clone()));
-            } else if self.entry.request.role == Role::Release && self.reply == Ok(Reply::Int(0)) {
-                // The other try may have removed the token.
-                self.reply = Err(Fault::Unknown(*doubt));
-            }
+            self.apply_doubt(*doubt);
         }
-        if self.entry.after_silence
-            && self.entry.request.role == Role::Acquire
+
+        // If an idle connection turns out to be dead, its acquire fails as stale, so that the lease
+        // repeats it with a new token.
+        let is_untested_acquire =
+            self.entry.written_untested && self.entry.request.role == Role::Acquire;
+        if is_untested_acquire
             && let Err(Fault::Unknown(cause)) = &mut self.reply
             && cause.kind() == CauseKind::Disconnected
         {
             *cause = Cause::new(CauseKind::Stale);
         }
-        Some(Delivery(
-            self.entry.sink?,
-            self.entry.request.id,
-            self.reply,
-        ))
+
+        Some(Delivery {
+            sink: self.entry.sink?,
+            id: self.entry.request.id,
+            reply: self.reply,
+        })
     }
 
+    /// Makes the result unknown if it is wrong in case another try was executed.
+    fn apply_doubt(&mut self, doubt: Cause) {
+        if let Some(fault) = self.fault() {
+            self.reply = Err(Fault::Unknown(fault.cause().clone()));
+        } else if self.entry.request.role == Role::Release && self.reply == Ok(Reply::Int(0)) {
+            // The other try may have removed the token.
+            self.reply = Err(Fault::Unknown(doubt));
+        }
+    }
+
+    /// Notes in the entry if this try may have been executed.
     fn keep_doubt(&mut self) {
         if let Some(Fault::Unknown(cause)) = self.fault() {
-            self.entry.doubt.get_or_insert_with(|| Box::new(cause));
+            self.entry.add_doubt(cause);
         }
     }
 
@@ -252,6 +396,6 @@ impl<S> Answer<S> {
 
 impl<S> Delivery<S> {
     pub(crate) fn into_parts(self) -> (S, CommandId, Result<Reply, Fault>) {
-        (self.0, self.1, self.2)
+        (self.sink, self.id, self.reply)
     }
 }

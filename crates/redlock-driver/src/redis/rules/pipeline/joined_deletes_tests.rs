@@ -91,7 +91,8 @@ fn commands_on_one_key_keep_their_order_and_get_their_replies() {
         (state >> 33) % below
     };
     for _ in 0..2_000 {
-        let (keys, length) = (1 + random(20), 1 + random(60));
+        let keys = 1 + random(20);
+        let length = 1 + random(60);
         let commands: Vec<_> = (0..length)
             .map(|_| (1 + random(keys) as i32) * if random(3) == 0 { 1 } else { -1 })
             .collect();
@@ -107,12 +108,11 @@ fn commands_on_one_key_keep_their_order_and_get_their_replies() {
             assert_eq!(of(key, &sent.concat()), of(key, &commands), "{commands:?}");
         }
         for (entry, number) in batch.iter().zip(&commands) {
-            let (command, [at, count]) = (
-                &sent[usize::from(entry.place.0)],
-                entry.place.1.unwrap_or([0, 1]),
-            );
+            let command = &sent[usize::from(entry.place.command)];
+            let alone = JoinedPlace { index: 0, count: 1 };
+            let JoinedPlace { index, count } = entry.place.joined.unwrap_or(alone);
             assert_eq!(
-                (command[usize::from(at)], command.len()),
+                (command[usize::from(index)], command.len()),
                 (*number, count.into()),
                 "{commands:?}"
             );
@@ -160,7 +160,7 @@ fn only_a_deleted_key_is_believed_of_a_joined_reply() {
         let mut may_join = true;
         let next = read(
             &mut batch(&[-1])[0],
-            [1, 4],
+            JoinedPlace { index: 1, count: 4 },
             Ok(reply),
             &mut Capabilities::default(),
             &mut may_join,

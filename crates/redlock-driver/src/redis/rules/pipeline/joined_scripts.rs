@@ -1,48 +1,60 @@
 //! Sends several calls of a queue's script as one: the claims of a batch, and its completions.
 //!
-//! Such a script takes the arguments of its calls one after the other, and replies with an array of their replies. Each call
-//! stays a request of its own, with its token, its timeout and its repetitions.
+//! Such a script takes the arguments of its calls one after the other, and replies with an array of
+//! their replies. Each call stays a request of its own, with its token, its timeout and its
+//! repetitions.
 //!
-//! In scripts of 16, an item takes the server 44 % of the instructions of a lone one. To measure the gain,
-//! set [`MOST`] to 1.
+//! In scripts of 16, an item takes the server 44 % of the instructions of a lone one. To measure
+//! the gain, set [`MAX_JOINED`] to 1.
 
 use std::mem;
 
 use redis::Value;
-use redlock_core::{Cause, CauseKind, Fault, Reply, ServerError, Token};
+use redlock_core::{Fault, Reply, ServerError, Token};
 
-use super::entry::Entry;
+use super::batch::UNEXPECTED;
+use super::entry::{Entry, JoinedPlace, ReplyPlace};
 use crate::redis::codec::{self, Capabilities, PackedPipeline, SyntaxFallback};
 use crate::request::{Request, Role};
 
-/// Encodes a batch, and notes in each entry where its reply will be. Among neighbours that can be joined, completions go
-/// before claims: a completion follows the reply to its own claim, and may put an updated item back. All else keeps its order.
+/// Encodes a batch, and notes in each entry where its reply will be. Only neighbours for the same
+/// queue are joined. All else keeps its order.
 #[inline]
 pub(super) fn pack<S>(
     batch: &mut [Entry<S>],
     capabilities: &mut Capabilities,
     out: &mut PackedPipeline,
 ) {
-    let is_joinable = |entry: &Entry<S>| {
-        entry.request.description.is_joinable && entry.is_first_try() && !entry.asking
-    };
-    // The first key names the queue.
-    for run in batch
-        .chunk_by_mut(|a, b| is_joinable(a) && is_joinable(b) && a.request.key == b.request.key)
-    {
-        if let [entry] = run {
+    for neighbours in batch.chunk_by_mut(are_joinable) {
+        if let [entry] = neighbours {
             pack_alone(entry, capabilities, out);
             continue;
         }
-        let mut run = Vec::from_iter(run);
-        run.sort_by_key(|entry| entry.request.role != Role::Release);
-        for same in run.chunk_by_mut(|a, b| a.request.description == b.request.description) {
-            same.chunks_mut(MOST)
-                .for_each(|calls| pack_joined(calls, capabilities, out));
+
+        // Completions go before claims, because they may put an updated item back. None overtakes
+        // its own claim, whose reply it follows.
+        let mut calls = Vec::from_iter(neighbours);
+        calls.sort_by_key(|entry| entry.request.role != Role::Release);
+
+        let by_script = calls.chunk_by_mut(|a, b| a.request.description == b.request.description);
+        for same_script in by_script {
+            for joined in same_script.chunks_mut(MAX_JOINED) {
+                pack_joined(joined, capabilities, out);
+            }
         }
     }
 }
 
+/// Returns whether both requests are calls for the same queue that may be joined with others.
+#[inline]
+fn are_joinable<S>(first: &Entry<S>, second: &Entry<S>) -> bool {
+    let is_joinable = |it: &Entry<S>| it.request.description.is_joinable && it.may_be_joined();
+
+    // The first key names the queue.
+    is_joinable(first) && is_joinable(second) && first.request.key == second.request.key
+}
+
+/// Encodes a request as a command of its own, and notes where its reply will be.
 #[inline]
 pub(super) fn pack_alone<S>(
     entry: &mut Entry<S>,
@@ -52,7 +64,12 @@ pub(super) fn pack_alone<S>(
     if entry.asking {
         out.push([b"ASKING"], 0);
     }
-    entry.place = (out.len() as u16, None);
+    entry.place = ReplyPlace {
+        command: out.len() as u16,
+        joined: None,
+    };
+
+    // A request that the server has rejected already has the syntax for its next try.
     let syntax = entry
         .syntax
         .get_or_insert_with(|| SyntaxFallback::new(capabilities, &entry.request));
@@ -60,49 +77,56 @@ pub(super) fn pack_alone<S>(
     syntax.pack(&entry.request, out);
 }
 
-/// Returns the part of a joined script's reply that belongs to `entry`. An error belongs to all of its calls.
-pub(super) fn take_reply<S>(entry: &Entry<S>, value: &mut Value) -> Result<Reply, Fault> {
-    let [at, count] = entry.place.1.unwrap_or_default().map(usize::from);
-    if let Value::Array(replies) = value
-        && replies.len() == count
-        && let Some(own) = replies.get_mut(at)
-    {
-        return Ok(codec::reply(mem::replace(own, Value::Nil)));
-    }
-    match codec::reply(value.clone()) {
-        Reply::Error(error) if may_have_token(&error, &entry.request) => {
-            Ok(Reply::Error(ServerError::new(error.code(), "")))
-        }
-        error @ Reply::Error(_) => Ok(error),
-        _ => Err(Fault::Unknown(Cause::new(CauseKind::UnexpectedReply))),
-    }
-}
-
+/// Encodes calls of the same script as one command, and notes where their replies will be.
 fn pack_joined<S>(
     calls: &mut [&mut Entry<S>],
     capabilities: &mut Capabilities,
     out: &mut PackedPipeline,
 ) {
-    let (command, count) = (out.len() as u16, calls.len() as u8);
-    for (entry, at) in calls.iter_mut().zip(0..) {
-        entry.place = (command, (count > 1).then_some([at, count]));
+    let command = out.len() as u16;
+    let count = calls.len() as u8;
+    for (entry, index) in calls.iter_mut().zip(0..) {
+        // The reply to a single call is not wrapped in an array.
+        let joined = (count > 1).then_some(JoinedPlace { index, count });
+        entry.place = ReplyPlace { command, joined };
         entry.syntax = Some(SyntaxFallback::new(capabilities, &entry.request));
     }
-    if let [
-        Entry {
-            syntax: Some(syntax),
-            request,
-            ..
-        },
-        others @ ..,
-    ] = calls
+
+    // The command is that of the first call, followed by the arguments of the others.
+    if let [first, others @ ..] = calls
+        && let Some(syntax) = &mut first.syntax
     {
-        syntax.share_text(capabilities, request);
-        syntax.pack_joined(request, others.iter().map(|entry| &entry.request), out);
+        let others = others.iter().map(|entry| &entry.request);
+        syntax.share_text(capabilities, &first.request);
+        syntax.pack_joined(&first.request, others, out);
     }
 }
 
-/// Whether an error may repeat the token of one of the calls, which must not be logged.
+/// Takes the reply to one call out of that to a joined script. An error belongs to all its calls.
+pub(super) fn take_reply(
+    request: &Request,
+    place: JoinedPlace,
+    value: &mut Value,
+) -> Result<Reply, Fault> {
+    if let Value::Array(replies) = value
+        && replies.len() == usize::from(place.count)
+        && let Some(own) = replies.get_mut(usize::from(place.index))
+    {
+        return Ok(codec::reply(mem::replace(own, Value::Nil)));
+    }
+
+    let Reply::Error(error) = codec::reply(value.clone()) else {
+        return Err(UNEXPECTED);
+    };
+
+    // The message is dropped if it could show the token of another call.
+    if may_have_token(&error, request) {
+        return Ok(Reply::Error(ServerError::new(error.code(), "")));
+    }
+    Ok(Reply::Error(error))
+}
+
+/// Returns whether an error may repeat the token of one of the calls, which must not be logged.
 fn may_have_token(error: &ServerError, request: &Request) -> bool {
     let mut words = error
         .message()
@@ -110,5 +134,6 @@ fn may_have_token(error: &ServerError, request: &Request) -> bool {
     words.any(|word| word.len() >= 2 * Token::LEN && word != request.description.digest())
 }
 
-/// How many calls one script has at most. With the largest items, its reply has half of the size that a connection accepts.
-const MOST: usize = 16;
+/// How many calls one script has at most. With the largest items, its reply has half of the size
+/// that a connection accepts.
+const MAX_JOINED: usize = 16;

@@ -1,117 +1,125 @@
 //! Keeps the requests that are on one connection, and finds the reply to each. Does no I/O.
+//!
+//! - A *batch* is written together, and is *in flight* until its replies have come.
+//! - Requests are *joined* if one script carries several of them.
+//! - A *syntax* is one way to write a request. If the server rejects it, the next one is tried.
+//! - A *check* at the end of a batch asks which replicas have the writes of the connection.
+//! - A *retired* connection takes no new requests, and stays open for its missing replies.
 
 mod batch;
+mod batch_replies;
 mod check;
 mod entry;
+mod in_flight;
 mod joined_deletes;
 mod joined_scripts;
 mod replicas;
-mod unanswered;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
-use std::time::Duration;
 
-use redis::Value;
-use redlock_core::{Cause, Fault, Instant, Reply, Token};
+use redlock_core::{Cause, CauseKind, Fault, Instant, Reply, Token};
 
 use self::batch::BatchSize;
-pub(crate) use self::batch::{Batch, BatchId, CallResult, LARGEST_BATCH, Mode};
+pub(crate) use self::batch::{Batch, BatchId, CallResult, MAX_BATCH, Mode};
+pub(crate) use self::batch_replies::BatchReplies;
 pub(crate) use self::check::{Check, Checked};
 pub(crate) use self::entry::{Answer, Delivery, Entry, Repeat};
-use self::joined_deletes::UNEXPECTED;
-pub(crate) use self::unanswered::Liveness;
+use self::in_flight::{InFlightBatches, SentBatch};
 use crate::redis::codec::{self, Capabilities, Next};
 use crate::request::{Request, RequestId, Role};
 
 /// The requests that were written on a connection, or must be written on no other.
 ///
-/// If nothing is in flight, a request is written at once. Otherwise it waits until the task of the node has yielded
-/// once, and is written together with all that wait by then. So a lone request waits for no other, and many share the
-/// cost of one.
+/// If nothing is in flight, a request is written at once. Otherwise it waits until the task of the
+/// node has yielded once, and is written together with all that wait by then. So a lone request
+/// waits for no other, and many share the cost of one.
 ///
-/// After a batch of several requests, the next request waits for others too, and the list of the batch is used again.
-/// Without these two, 64 callers on five nodes get 9 % fewer leases.
+/// After a batch of several requests, the next request waits for others too, and the list of the
+/// batch is used again. Without these two, 64 callers on five nodes get 9 % fewer leases.
 pub(crate) struct Pipeline<S> {
-    pub(crate) generation: u64,
-    pub(crate) capabilities: Capabilities,
-    /// When the server has last replied on this connection.
-    pub(crate) replied_at: Option<Instant>,
-    pub(crate) liveness: Liveness,
+    generation: u64,
     /// How many replicas must confirm a write.
-    pub(crate) replicas: u32,
-    /// The check at the end of the next batch, which may have no requests.
-    pub(crate) check: Option<Check>,
+    replicas: u32,
     mode: Mode,
+    liveness: Liveness,
+    /// When the server has last replied on this connection.
+    replied_at: Option<Instant>,
+    capabilities: Capabilities,
+    may_join_deletes: bool,
+
     /// Written before all requests that wait at the node, because they came before them.
     unwritten: VecDeque<Entry<S>>,
-    in_flight: VecDeque<SentBatch<S>>,
-    in_flight_count: usize,
-    last_batch: u64,
-    /// Releases that were rejected and are sent again. Requests behind them find keys that should be gone.
-    rejected_releases: Vec<(RequestId, Request)>,
+    in_flight: InFlightBatches<S>,
+    /// Releases that are sent again. Requests behind them find keys that should be gone.
+    rejected_releases: Vec<RejectedRelease>,
     /// Once the connection is retired: the tokens of its unanswered acquires.
     acquiring: BTreeSet<Token>,
+
+    /// The check at the end of the next batch, which may have no requests.
+    next_check: Option<Check>,
+    /// An empty list for the requests of the next batch.
     spare: VecDeque<Entry<S>>,
     size: BatchSize,
-    pub(crate) may_join: bool,
+    /// The number of the last batch.
+    last_batch: u64,
     /// The last batch had several requests, so more may follow soon.
-    crowded: bool,
+    expects_more: bool,
     /// A batch is being written. The next one must not overtake it.
-    writing: bool,
+    is_writing: bool,
 }
 
-struct SentBatch<S> {
-    number: u64,
-    written_at: Instant,
-    commands: usize,
-    /// A `WAIT` for the setting `replicas` follows its requests.
-    waits: bool,
-    /// It ends with a check.
-    checks: bool,
-    /// Thousands of requests may be cancelled at once. With this, each of them skips the batches before its own.
-    last_id: Option<RequestId>,
-    entries: VecDeque<Entry<S>>,
+/// The settings that all connections of a node share.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct PipelineOptions {
+    /// How many replicas must confirm a write.
+    pub(crate) replicas: u32,
+    pub(crate) is_cluster: bool,
 }
 
-/// A batch whose replies are being read.
-pub(crate) struct BatchReplies<S> {
-    entries: VecDeque<Entry<S>>,
-    /// One value for each command, or one result for all.
-    values: Result<Vec<Value>, Result<Reply, Fault>>,
-    /// How many earlier batches are still in flight.
-    earlier: usize,
-    /// Why replicas have not confirmed its writes.
-    unconfirmed: Option<Cause>,
-    /// Why the connection is closed, or its next reply may belong to another command.
-    pub(crate) broken: Option<Cause>,
-    /// Set if it ends with a check.
-    pub(crate) checked: Option<Checked>,
-    pub(crate) took: Duration,
+/// Whether a connection still leads to its server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Liveness {
+    Alive,
+    /// It was idle, and has not replied since.
+    Untested,
+    /// A connection that was opened later has replied first.
+    Stale,
+}
+
+struct RejectedRelease {
+    id: RequestId,
+    request: Request,
 }
 
 /// Writing.
 impl<S> Pipeline<S> {
-    pub(crate) const fn new(generation: u64, capabilities: Capabilities, mode: Mode) -> Self {
+    /// Makes the pipeline of a new connection, whose number at its node is `generation`.
+    pub(crate) const fn new(
+        generation: u64,
+        capabilities: Capabilities,
+        mode: Mode,
+        options: PipelineOptions,
+    ) -> Self {
         Self {
             generation,
-            capabilities,
-            replied_at: None,
-            liveness: Liveness::Alive,
-            replicas: 0,
-            check: None,
+            replicas: options.replicas,
             mode,
+            liveness: Liveness::Alive,
+            replied_at: None,
+            capabilities,
+            // On a cluster, the keys of a script must share a slot.
+            may_join_deletes: !options.is_cluster,
             unwritten: VecDeque::new(),
-            in_flight: VecDeque::new(),
-            in_flight_count: 0,
-            last_batch: 0,
+            in_flight: InFlightBatches::new(),
             rejected_releases: Vec::new(),
             acquiring: BTreeSet::new(),
+            next_check: None,
             spare: VecDeque::new(),
             size: BatchSize::new(),
-            may_join: true,
-            crowded: false,
-            writing: false,
+            last_batch: 0,
+            expects_more: false,
+            is_writing: false,
         }
     }
 
@@ -120,26 +128,33 @@ impl<S> Pipeline<S> {
         self.unwritten.push_back(entry);
     }
 
-    /// Whether there is a batch to write, if `waiting` requests of the node may be a part of it.
-    pub(crate) fn can_write(&self, waiting: usize) -> bool {
-        let has_room = match self.mode {
-            // A `WAIT` blocks its connection, so the timeouts of several would add up.
-            Mode::Batches
-                if self.replicas > 0 && self.in_flight.iter().any(|batch| batch.waits) =>
-            {
-                false
-            }
-            Mode::Batches if waiting < LARGEST_BATCH && self.is_checking() => false,
-            Mode::Batches => self.in_flight.len() < MOST_BATCHES,
-            Mode::Trial => self.in_flight.is_empty(),
-            Mode::Singly | Mode::Retired => true,
-        };
-        (waiting + self.unwritten.len() > 0 || self.check.is_some()) && has_room && !self.writing
+    /// Ends the next batch with this check.
+    pub(crate) const fn plan_check(&mut self, check: Check) {
+        self.next_check = Some(check);
     }
 
-    /// Whether nothing is in flight, and no further request is expected.
+    /// Returns whether there is a batch to write, if `waiting` requests of the node may join it.
+    pub(crate) fn can_write(&self, waiting: usize) -> bool {
+        let has_commands = waiting > 0 || !self.unwritten.is_empty() || self.next_check.is_some();
+        has_commands && !self.is_writing && self.has_room(waiting)
+    }
+
+    /// Returns whether another batch may be in flight.
+    fn has_room(&self, waiting: usize) -> bool {
+        match self.mode {
+            // A `WAIT` blocks its connection, so the timeouts of several would add up.
+            Mode::Batches if self.replicas > 0 && self.in_flight.has_wait() => false,
+            // Requests wait for the end of a check and share the next, unless they fill a batch.
+            Mode::Batches if waiting < MAX_BATCH && self.is_checking() => false,
+            Mode::Batches => self.in_flight.count_batches() < MAX_BATCHES_IN_FLIGHT,
+            Mode::Trial => self.in_flight.is_empty(),
+            Mode::Singly | Mode::Retired => true,
+        }
+    }
+
+    /// Returns whether nothing is in flight, and no further request is expected.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.in_flight.is_empty() && !self.crowded
+        self.in_flight.is_empty() && !self.expects_more
     }
 
     /// Returns the next batch. From here on, its requests may have been executed.
@@ -151,174 +166,145 @@ impl<S> Pipeline<S> {
         if !self.can_write(waiting.len()) {
             return None;
         }
-        let most = match self.mode {
-            Mode::Trial | Mode::Singly => 1,
-            _ => self.size.count(self.unwritten.iter().chain(waiting.iter())),
-        };
-        let mut entries = mem::take(&mut self.spare);
-        if self.unwritten.is_empty() && waiting.len() <= most {
-            mem::swap(&mut entries, waiting);
-        } else {
-            for queue in [&mut self.unwritten, waiting] {
-                entries.extend(queue.drain(..queue.len().min(most - entries.len())));
-            }
-        }
+
+        let mut entries = self.take_next_entries(waiting);
         for entry in &mut entries {
-            entry.after_silence |= self.liveness == Liveness::Untested;
-            // A release that is written late must not lengthen its span.
-            match entry.request.delayed().map(|release| release.ttl(now)) {
-                None => {}
-                Some(None) => (entry.request, entry.syntax) = (entry.request.to_delete(), None),
-                Some(left) => entry.request.ttl = left.min(entry.request.ttl),
-            }
+            entry.written_untested |= self.liveness == Liveness::Untested;
+            entry.shorten_delayed_release(now);
         }
-        let batch = entries.make_contiguous();
-        let mut commands = joined_deletes::pack(batch, &mut self.capabilities, self.may_join);
-        let waits =
-            self.replicas > 0 && replicas::pack_wait(batch, self.replicas, now, &mut commands);
-        let checks = self
-            .check
-            .take()
-            .map(|check| check.pack(&mut commands))
-            .is_some();
-        (self.crowded, self.writing) = (entries.len() > 2, self.mode != Mode::Singly);
+
+        // The requests come first, then the commands that ask the replicas about them.
+        let requests = entries.make_contiguous();
+        let mut commands =
+            joined_deletes::pack(requests, &mut self.capabilities, self.may_join_deletes);
+        let wait_timeout = replicas::wait_timeout(now, requests, self.replicas);
+        if let Some(timeout) = wait_timeout {
+            replicas::pack_wait(self.replicas, timeout, &mut commands);
+        }
+        let check = self.next_check.take();
+        if let Some(check) = check {
+            check.pack(&mut commands);
+        }
+
+        // Two requests may be those of a lone caller: a release and its next acquire.
+        self.expects_more = entries.len() > 2;
+        // Single requests are written by their own callers, which do not wait for each other.
+        self.is_writing = self.mode != Mode::Singly;
+
         self.last_batch += 1;
-        self.in_flight_count += entries.len();
-        let (number, last_id) = (self.last_batch, entries.iter().map(|entry| entry.id).max());
-        self.in_flight.push_back(SentBatch {
-            number,
+        let id = BatchId {
+            generation: self.generation,
+            number: self.last_batch,
+        };
+        self.in_flight.push(SentBatch {
+            number: id.number,
             written_at: now,
             commands: commands.len(),
-            waits,
-            checks,
-            last_id,
+            has_wait: wait_timeout.is_some(),
+            has_check: check.is_some(),
+            last_id: entries.iter().map(|entry| entry.id).max(),
             entries,
         });
-        Some(Batch {
-            id: BatchId {
-                generation: self.generation,
-                number,
-            },
-            commands,
-        })
+        Some(Batch { id, commands })
+    }
+
+    /// Takes out the requests of the next batch: those of this connection, then those of the node.
+    #[inline]
+    fn take_next_entries(&mut self, waiting: &mut VecDeque<Entry<S>>) -> VecDeque<Entry<S>> {
+        let max = match self.mode {
+            Mode::Trial | Mode::Singly => 1,
+            Mode::Batches | Mode::Retired => {
+                self.size.count(self.unwritten.iter().chain(&*waiting))
+            }
+        };
+        let mut entries = mem::take(&mut self.spare);
+
+        // Usually the batch is just the waiting requests, and none of them has to be moved.
+        if self.unwritten.is_empty() && waiting.len() <= max {
+            mem::swap(&mut entries, waiting);
+            return entries;
+        }
+
+        for queue in [&mut self.unwritten, waiting] {
+            let room = max - entries.len();
+            let count = queue.len().min(room);
+            entries.extend(queue.drain(..count));
+        }
+        entries
     }
 
     /// Notes that the last batch has its place in the order of the connection.
     pub(crate) const fn on_written(&mut self) {
-        self.writing = false;
+        self.is_writing = false;
     }
 }
 
 /// Replies.
 impl<S> Pipeline<S> {
-    /// Takes out a batch whose call has ended. Pass it to [`next_answer`](Self::next_answer) until that returns `None`.
+    /// Takes out a batch whose call has ended. Pass it to [`next_answer`](Self::next_answer) until
+    /// that returns `None`.
     pub(crate) fn take_batch(
         &mut self,
         now: Instant,
         number: u64,
         result: CallResult,
     ) -> Option<BatchReplies<S>> {
-        let earlier = self
-            .in_flight
-            .binary_search_by_key(&number, |batch| batch.number)
-            .ok()?;
-        let SentBatch {
-            written_at,
-            commands,
-            waits,
-            checks,
-            entries,
-            ..
-        } = self.in_flight.remove(earlier)?;
-        self.in_flight_count -= entries.len();
-        let (mut values, is_broken) = match result.values {
-            Ok(values) if values.len() == commands => (Ok(values), false),
-            Ok(_) => (Err(Err(UNEXPECTED)), true),
-            Err(error) => {
-                // A connection that fails at the first poll broke while it was idle, and has not taken the commands.
-                let not_sent = result.at_once && error.is_connection_dropped();
-                let reply = match codec::error_reply(&error) {
-                    Err(Fault::Unknown(cause)) if not_sent => Err(Fault::NotExecuted(cause)),
-                    // It is the error of one of the commands. The others may have been executed.
-                    Ok(_) if commands > 1 => Err(UNEXPECTED),
-                    reply => reply,
-                };
-                (Err(reply), codec::breaks_connection(&error))
-            }
-        };
-        let mut broken = None;
-        if let Err(Err(fault)) = &values {
-            broken = is_broken.then(|| fault.cause().clone());
-        } else {
-            self.replied_at = Some(now);
-            if self.liveness == Liveness::Untested {
-                self.liveness = Liveness::Alive;
-            }
-            if self.mode == Mode::Trial {
-                self.mode = Mode::Batches;
-            }
+        let batch = self.in_flight.remove(number)?;
+        let replies = BatchReplies::new(now, batch, result, self.replicas);
+
+        if replies.has_server_replied() {
+            self.on_server_reply(now);
         }
-        if let Ok(values) = &values {
-            self.size.learn(&entries, values);
+        if let Some(values) = replies.values() {
+            self.size.learn(replies.entries(), values);
         }
-        let checked = values.as_mut().ok().filter(|_| checks).map(Checked::read);
-        let wait = values.as_mut().ok().filter(|_| waits).and_then(Vec::pop);
-        let unconfirmed = wait.and_then(|value| replicas::read_wait(value, self.replicas));
-        Some(BatchReplies {
-            checked,
-            entries,
-            values,
-            earlier,
-            unconfirmed,
-            broken,
-            took: now.saturating_since(written_at),
-        })
+        Some(replies)
     }
 
-    /// Returns the next request of a batch that is not sent again on this connection. `waiting` are the requests of
-    /// the node that are not written yet.
+    fn on_server_reply(&mut self, now: Instant) {
+        self.replied_at = Some(now);
+        if self.liveness == Liveness::Untested {
+            self.liveness = Liveness::Alive;
+        }
+        if self.mode == Mode::Trial {
+            self.mode = Mode::Batches;
+        }
+    }
+
+    /// Returns the next request of a batch that is not sent again on this connection, with its
+    /// result. `waiting` are the requests of the node that are not written yet.
     #[inline]
     pub(crate) fn next_answer(
         &mut self,
         batch: &mut BatchReplies<S>,
         waiting: &VecDeque<Entry<S>>,
     ) -> Option<Answer<S>> {
-        while let Some(mut entry) = batch.entries.pop_front() {
+        while let Some(mut entry) = batch.pop_entry() {
+            // On a user's connection, a release may get its reply before its acquire does.
             if let Some(token) = entry.request.token_of(Role::Release) {
-                let earlier = self
-                    .in_flight
-                    .iter_mut()
-                    .take(batch.earlier)
-                    .flat_map(|batch| &mut batch.entries);
-                earlier.for_each(|other| other.overtaken |= other.request.token == Some(token));
+                self.in_flight.on_released(token, batch.number());
             }
-            match self.judge(&mut entry, batch, waiting) {
-                Next::Done(mut reply) => {
-                    if self.replicas > 0 {
-                        reply = reply.and_then(|it| {
-                            replicas::confirm(&entry, it, batch.unconfirmed.as_ref())
-                        });
-                    }
-                    self.forget(entry.id, entry.request.token_of(Role::Acquire));
-                    return Some(entry.answer(reply));
-                }
+
+            let mut result = match self.judge(&mut entry, batch, waiting) {
+                Next::Done(result) => result,
                 Next::Again(fault) => {
-                    if entry.request.role == Role::Release {
-                        self.rejected_releases
-                            .push((entry.id, entry.request.clone()));
-                    }
-                    self.unwritten.push_back(entry.answer(Err(fault)).retry());
+                    self.resend(entry, fault);
+                    continue;
                 }
+            };
+
+            if self.replicas > 0 {
+                result = result.and_then(|it| replicas::confirm(&entry, it, batch.unconfirmed()));
             }
+            self.forget(entry.id, entry.request.token_of(Role::Acquire));
+            return Some(entry.answer(result));
         }
-        // The list is kept for the next batch. Callers and the task run on different threads, and it is slow to free
-        // memory that another thread has allocated.
-        if (self.spare.capacity()..=LARGEST_BATCH).contains(&batch.entries.capacity()) {
-            mem::swap(&mut self.spare, &mut batch.entries);
-        }
+
+        batch.recycle(&mut self.spare);
         None
     }
 
+    /// Reads the reply to a request, and decides whether it is final or the request is sent again.
     #[inline]
     fn judge(
         &mut self,
@@ -326,78 +312,235 @@ impl<S> Pipeline<S> {
         batch: &mut BatchReplies<S>,
         waiting: &VecDeque<Entry<S>>,
     ) -> Next {
-        let (command, joined) = entry.place;
-        let reply = match batch
-            .values
-            .as_mut()
-            .map(|values| values.get_mut(usize::from(command)))
+        let reply = batch.take_reply(entry);
+
+        // A joined request that is no script of a queue is a delete.
+        if let Some(joined) = entry.place.joined
+            && !entry.request.is_script()
         {
-            Ok(Some(value)) if joined.is_some() && entry.request.is_script() => {
-                joined_scripts::take_reply(entry, value)
-            }
-            Ok(Some(value)) if joined.is_some() => Ok(codec::reply(value.clone())),
-            Ok(Some(value)) => Ok(codec::reply(mem::replace(value, Value::Nil))),
-            Ok(None) => Err(UNEXPECTED),
-            Err(reply) => reply.clone(),
-        };
-        if let Some(place) = joined.filter(|_| !entry.request.is_script()) {
-            return joined_deletes::read(
-                entry,
-                place,
-                reply,
-                &mut self.capabilities,
-                &mut self.may_join,
-            );
+            let may_join = &mut self.may_join_deletes;
+            return joined_deletes::read(entry, joined, reply, &mut self.capabilities, may_join);
         }
-        // The script for several deletes ran on another server: a proxy has sent it to the one with another of its keys.
-        self.may_join &= !(entry.missed && reply == Ok(Reply::Int(1)));
-        let (is_wanted, request) = (entry.is_wanted(), &entry.request);
-        // An acquire is not sent again if its release has followed it, because the release would come first.
-        let may_resend = || match request.token_of(Role::Acquire) {
-            None => is_wanted,
-            token => {
-                let written = self.in_flight.iter().flat_map(|batch| &batch.entries);
-                let mut others = written
-                    .chain(&batch.entries)
-                    .chain(&self.unwritten)
-                    .chain(waiting);
-                is_wanted
-                    && !entry.overtaken
-                    && !others.any(|other| other.request.token_of(Role::Release) == token)
-            }
+
+        // If a delete finds its key only when it is sent alone, a proxy has sent the joined script
+        // to the server of another key.
+        if entry.missed_when_joined && reply == Ok(Reply::Int(1)) {
+            self.may_join_deletes = false;
+        }
+
+        // An acquire is not sent again behind its own release, or its key would have no holder.
+        let has_release = |token| {
+            let written = self.in_flight.entries().chain(batch.entries());
+            let mut others = written.chain(&self.unwritten).chain(waiting);
+            others.any(|other| other.request.token_of(Role::Release) == Some(token))
         };
+        let is_wanted = entry.is_wanted();
+        let may_resend = || match entry.request.token_of(Role::Acquire) {
+            Some(token) => is_wanted && !entry.overtaken && !has_release(token),
+            None => is_wanted,
+        };
+
         let Some(syntax) = &mut entry.syntax else {
             return Next::Done(reply);
         };
-        let next = syntax.on_reply(&mut self.capabilities, request, may_resend, reply);
-        // A key whose release is sent again does not count as taken: the acquire follows the release once more.
-        let shares_key = |(_, release): &(_, Request)| {
-            release
-                .keys()
-                .iter()
-                .any(|key| request.keys().contains(key))
-        };
-        match &next {
-            Next::Done(Ok(reply))
-                if !self.rejected_releases.is_empty()
-                    && (request.description.is_taken)(reply)
-                    && self.rejected_releases.iter().any(shares_key)
-                    && may_resend() =>
-            {
-                Next::Again(codec::NOT_EXECUTED)
-            }
-            _ => next,
+        let next = syntax.on_reply(&mut self.capabilities, &entry.request, may_resend, reply);
+
+        if let Next::Done(Ok(reply)) = &next
+            && self.is_blocked_by_rejected_release(&entry.request, reply)
+            && may_resend()
+        {
+            return Next::Again(codec::NOT_EXECUTED);
         }
+        next
     }
 
+    /// Returns whether a request has found a key taken whose release is being sent again. Behind
+    /// that release, another try may find the key free.
+    #[inline]
+    fn is_blocked_by_rejected_release(&self, request: &Request, reply: &Reply) -> bool {
+        if self.rejected_releases.is_empty() || !(request.description.is_taken)(reply) {
+            return false;
+        }
+
+        self.rejected_releases
+            .iter()
+            .flat_map(|release| release.request.keys())
+            .any(|key| request.keys().contains(key))
+    }
+
+    /// Queues a request for another try on this connection. `fault` is the result of the last.
+    fn resend(&mut self, entry: Entry<S>, fault: Fault) {
+        if entry.request.role == Role::Release {
+            self.rejected_releases.push(RejectedRelease {
+                id: entry.id,
+                request: entry.request.clone(),
+            });
+        }
+        self.unwritten.push_back(entry.answer(Err(fault)).retry());
+    }
+
+    /// Forgets a request that has ended. `acquired` is its token if it is an acquire.
     #[inline]
     fn forget(&mut self, id: RequestId, acquired: Option<Token>) {
-        self.rejected_releases.retain(|(other, _)| *other != id);
+        self.rejected_releases.retain(|release| release.id != id);
         if let Some(token) = acquired {
             self.acquiring.remove(&token);
         }
     }
 }
 
+/// Requests that end without a reply.
+impl<S> Pipeline<S> {
+    /// Takes the sink out of a request that its caller does not wait for any more.
+    pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
+        let entry = self
+            .in_flight
+            .entries_from(id)
+            .chain(&mut self.unwritten)
+            .find(|entry| entry.id == id && entry.sink.is_some())?;
+
+        let sink = entry.sink.take();
+        let acquired = entry.request.token_of(Role::Acquire);
+        self.forget(id, acquired);
+        sink
+    }
+
+    /// Forgets a batch whose call was dropped, and fails its requests.
+    pub(crate) fn abort(&mut self, number: u64, cause: &Cause) -> Vec<Answer<S>> {
+        let Some(batch) = self.in_flight.remove(number) else {
+            return Vec::new();
+        };
+
+        let mut answers = Vec::with_capacity(batch.entries.len());
+        for entry in batch.entries {
+            self.forget(entry.id, None);
+            answers.push(entry.answer(Err(Fault::Unknown(cause.clone()))));
+        }
+        answers
+    }
+
+    /// Fails all requests. Those that were written may have been executed.
+    pub(crate) fn close(self, cause: &Cause) -> impl Iterator<Item = Answer<S>> {
+        let unknown = |entry: Entry<S>| entry.answer(Err(Fault::Unknown(cause.clone())));
+        let not_executed = |entry: Entry<S>| entry.answer(Err(Fault::NotExecuted(cause.clone())));
+
+        let written = self.in_flight.into_entries().map(unknown);
+        let unwritten = self.unwritten.into_iter().map(not_executed);
+        written.chain(unwritten)
+    }
+
+    /// Fails the acquires of an untested connection for their callers.
+    ///
+    /// They may still reach the server. So their entries stay, and keep the connection open for
+    /// their releases, each up to the time that `keep_until` returns.
+    pub(crate) fn mark_stale(
+        &mut self,
+        keep_until: impl Fn(&Request) -> Instant,
+    ) -> Vec<Answer<S>> {
+        self.liveness = Liveness::Stale;
+
+        let mut answers = Vec::new();
+        for entry in self.entries_mut() {
+            if entry.request.role != Role::Acquire || entry.sink.is_none() {
+                continue;
+            }
+            entry.timeout = Some(keep_until(&entry.request));
+
+            let for_caller = Entry::new(entry.id, entry.request.clone(), entry.sink.take());
+            answers.push(for_caller.answer(Err(Fault::Unknown(Cause::new(CauseKind::Stale)))));
+        }
+        answers
+    }
+}
+
+/// The state of the connection.
+impl<S> Pipeline<S> {
+    /// Stops taking new requests.
+    pub(crate) fn retire(&mut self) {
+        self.mode = Mode::Retired;
+
+        let wanted = self.entries().filter(|entry| entry.is_wanted());
+        self.acquiring = wanted
+            .filter_map(|entry| entry.request.token_of(Role::Acquire))
+            .collect();
+    }
+
+    /// Takes new requests again.
+    pub(crate) fn revive(&mut self) {
+        self.mode = Mode::Batches;
+        self.acquiring.clear();
+    }
+
+    pub(crate) const fn mark_untested(&mut self) {
+        self.liveness = Liveness::Untested;
+    }
+
+    pub(crate) const fn mark_alive(&mut self) {
+        self.liveness = Liveness::Alive;
+    }
+
+    pub(crate) const fn liveness(&self) -> Liveness {
+        self.liveness
+    }
+
+    pub(crate) const fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    pub(crate) const fn capabilities(&self) -> &Capabilities {
+        &self.capabilities
+    }
+
+    /// Returns when the server has last replied on this connection.
+    pub(crate) const fn replied_at(&self) -> Option<Instant> {
+        self.replied_at
+    }
+
+    /// Returns whether a check has been written, and has no reply.
+    pub(crate) fn is_checking(&self) -> bool {
+        self.checking_since().is_some()
+    }
+
+    /// Returns when the check was written that has no reply.
+    pub(crate) fn checking_since(&self) -> Option<Instant> {
+        self.in_flight.checking_since()
+    }
+
+    /// Counts the unanswered requests.
+    pub(crate) fn len(&self) -> usize {
+        self.in_flight.count_requests() + self.unwritten.len()
+    }
+
+    pub(crate) fn entries(&self) -> impl DoubleEndedIterator<Item = &Entry<S>> {
+        self.in_flight.entries().chain(&self.unwritten)
+    }
+
+    pub(crate) fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry<S>> {
+        self.in_flight.entries_mut().chain(&mut self.unwritten)
+    }
+
+    /// Returns the tokens of the unanswered acquires of a retired connection.
+    pub(crate) const fn acquiring(&self) -> &BTreeSet<Token> {
+        &self.acquiring
+    }
+
+    /// Returns whether a reply is missing, also one that no caller waits for.
+    pub(crate) fn expects_reply(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+
+    /// Returns whether neither a caller nor the node waits for a reply.
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.entries().rev().any(Entry::is_wanted) && !self.awaits_release()
+    }
+
+    /// Returns whether the connection stays open for the release of an acquire that
+    /// [`mark_stale`](Self::mark_stale) has failed.
+    fn awaits_release(&self) -> bool {
+        let may_set_key = |it: &Entry<S>| it.request.role == Role::Acquire && it.timeout.is_some();
+        self.liveness == Liveness::Stale && self.entries().any(may_set_key)
+    }
+}
+
 /// While this many batches are in flight, new requests wait, and so make larger batches.
-const MOST_BATCHES: usize = 32;
+const MAX_BATCHES_IN_FLIGHT: usize = 32;

@@ -2,6 +2,8 @@
 //!
 //! This file has the input and the output: what one sentinel says, and what a node is told of all of them.
 
+pub(super) mod evidence;
+pub(super) mod failover;
 pub(super) mod primary;
 pub(super) mod replicas;
 pub(super) mod roster;

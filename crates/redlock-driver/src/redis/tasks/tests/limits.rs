@@ -46,7 +46,7 @@ async fn unanswered_commands_are_bounded() {
     // Written so far: the command of `prove`, the first one by itself, and then batches. The rest is queued.
     let written = server.calls(0).len();
     assert!(
-        (2 + LARGEST_BATCH..MAX_UNANSWERED).contains(&written),
+        (2 + MAX_BATCH..MAX_UNANSWERED).contains(&written),
         "{written}"
     );
     server.reply(0, 1, Ok(Value::Okay));
@@ -85,7 +85,7 @@ async fn waiting_commands_are_bounded() {
 async fn retired_connections_are_bounded() {
     let (server, node) = rig([]);
     let mut sent = Vec::new();
-    for connection in 0..=MOST_RETIRED {
+    for connection in 0..=MAX_RETIRED {
         // Only an extension is missing on the second connection, so that one is closed first.
         let number = u8::try_from(connection).unwrap();
         let deadline = 100 * (u64::from(number) + 1);
@@ -98,14 +98,14 @@ async fn retired_connections_are_bounded() {
         sent.push(send(&node, &command).await);
         after(100).await;
     }
-    assert_eq!((server.dialled(), server.dropped()), (MOST_RETIRED + 2, 1));
+    assert_eq!((server.dialled(), server.dropped()), (MAX_RETIRED + 2, 1));
     let given_up = unknown(CauseKind::Disconnected, "closed before its reply arrived");
     assert_eq!(sent.remove(1).await.unwrap(), given_up);
 
-    prove(&server, &node, MOST_RETIRED + 1).await;
+    prove(&server, &node, MAX_RETIRED + 1).await;
     let _sixth = send(&node, &set(50, 600)).await;
     after(100).await;
-    assert_eq!((server.dialled(), server.dropped()), (MOST_RETIRED + 3, 2));
+    assert_eq!((server.dialled(), server.dropped()), (MAX_RETIRED + 3, 2));
     assert_eq!(sent.remove(0).await.unwrap(), given_up);
     assert!(sent.iter().all(|sent| !sent.is_finished()));
 }

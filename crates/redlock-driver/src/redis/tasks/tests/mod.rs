@@ -28,8 +28,8 @@ use redlock_core::{Cause, CauseKind, Fault, Problem, Reply, ServerError};
 use tokio::task::JoinHandle;
 
 use super::{ManagedConnection, ManagedOptions, reply_to};
-use crate::redis::rules::MOST_RETIRED;
-use crate::redis::rules::pipeline::LARGEST_BATCH;
+use crate::redis::rules::MAX_RETIRED;
+use crate::redis::rules::pipeline::MAX_BATCH;
 use crate::redis::socket::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
 use crate::redis::testing::{FakeDial, FakeServer, delete, extend, fenced, set};
 use crate::request::Request;

@@ -9,6 +9,7 @@
 //! - If the name has left its address, it is closed, even if no new one can be opened.
 
 use std::mem;
+use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Problem};
 
@@ -16,8 +17,10 @@ use crate::redis::connect::Resolved;
 use crate::request::{Request, Role};
 
 /// The trust in the connection that a node has used last.
+///
+/// A fallback never becomes trusted, and only a trusted connection is kept.
 #[derive(Clone, Debug, Default)]
-pub(super) struct HostTrust(Trust);
+pub(crate) struct HostTrust(Trust);
 
 #[derive(Clone, Debug, Default)]
 enum Trust {
@@ -41,9 +44,9 @@ struct KeptConnection {
 }
 
 impl HostTrust {
-    /// Takes the look-up of a new connection. `late` is the generation of the previous one, if
+    /// Takes the DNS result of a new connection. `late` is the generation of the previous one, if
     /// that is replaced only because a reply is missing.
-    pub(super) fn on_opened(&mut self, resolved: Resolved, late: Option<u64>) {
+    pub(crate) fn on_opened(&mut self, resolved: Resolved, late: Option<u64>) {
         let Some(cause) = resolved.failure.clone() else {
             self.0 = Trust::Trusted(resolved);
             return;
@@ -65,36 +68,44 @@ impl HostTrust {
     }
 
     /// Notes that the kept connection is in use again.
-    pub(super) fn on_restored(&mut self) {
+    pub(crate) fn on_restored(&mut self) {
         if let Some(kept) = self.kept() {
             self.0 = Trust::Trusted(kept.resolved.clone());
         }
     }
 
     /// Notes why a fallback could not be replaced.
-    pub(super) fn on_dial_failed(&mut self, latest: Cause) {
+    pub(crate) fn on_dial_failed(&mut self, latest: Cause) {
         if let Trust::Fallback { cause, .. } = &mut self.0 {
             *cause = latest;
         }
     }
 
     /// Notes that the connections are closed because of a move.
-    pub(super) fn on_left(&mut self) {
+    pub(crate) fn on_left(&mut self) {
         self.0 = Trust::Moved;
     }
 
-    pub(super) const fn is_fallback(&self) -> bool {
+    pub(crate) const fn is_fallback(&self) -> bool {
         matches!(self.0, Trust::Fallback { .. })
     }
 
+    /// Returns why no trusted connection can be opened, if the connection is a fallback.
+    pub(crate) const fn fallback_cause(&self) -> Option<&Cause> {
+        match &self.0 {
+            Trust::Fallback { cause, .. } => Some(cause),
+            _ => None,
+        }
+    }
+
     /// Returns whether this connection stays open, and is used again when it replies.
-    pub(super) fn keeps(&self, generation: u64) -> bool {
+    pub(crate) fn keeps(&self, generation: u64) -> bool {
         self.kept()
             .is_some_and(|kept| kept.generation == generation && !kept.resolved.has_moved())
     }
 
     /// Returns whether the name has left the server of the connection.
-    pub(super) fn must_leave(&self) -> bool {
+    pub(crate) fn must_leave(&self) -> bool {
         match &self.0 {
             Trust::Trusted(resolved) | Trust::Fallback { resolved, .. } => resolved.has_moved(),
             Trust::NotConnected | Trust::Moved => false,
@@ -103,7 +114,7 @@ impl HostTrust {
 
     /// Returns why the connection does not take this request, or `None` if it does.
     #[inline]
-    pub(super) fn refusal(&self, request: &Request) -> Option<&Cause> {
+    pub(crate) fn refusal(&self, request: &Request) -> Option<&Cause> {
         match &self.0 {
             Trust::Fallback { cause, .. } if !needs_token(request) => Some(cause),
             _ => None,
@@ -111,7 +122,7 @@ impl HostTrust {
     }
 
     /// Names the move in the cause of a failed dial, if it is why the node has no connection.
-    pub(super) fn explain(&self, cause: Cause) -> Cause {
+    pub(crate) fn explain(&self, cause: Cause) -> Cause {
         let follows_from_move =
             matches!(self.0, Trust::Moved) && cause.kind() == CauseKind::Unreachable;
         if !follows_from_move || cause.problem() == Problem::Moved {
@@ -132,9 +143,13 @@ impl HostTrust {
 }
 
 /// Returns whether the request succeeds only on a server that has its token or ticket.
-pub(super) fn needs_token(request: &Request) -> bool {
+pub(crate) fn needs_token(request: &Request) -> bool {
     matches!(request.role, Role::Extend | Role::Release) || request.ticket().is_some()
 }
+
+/// How long a dial to new addresses may hang while the old connection is used. A load balancer can
+/// have other addresses in each answer, so a handshake that is only slow must not cause an outage.
+pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {

@@ -1,0 +1,107 @@
+//! Decides when the current connection is too old, or has been idle for too long.
+
+use std::time::Duration;
+
+use redlock_core::Instant;
+
+use super::host_name::HostTrust;
+use crate::redis::rules::jitter::Jitter;
+
+/// The times of the current connection. Until the first one is opened, both have passed.
+pub(crate) struct ConnectionAge {
+    /// From when the connection needs a test. It never gets earlier.
+    idle_at: Instant,
+    /// From when the connection is to be replaced.
+    replace_at: Instant,
+}
+
+impl ConnectionAge {
+    pub(crate) const fn new() -> Self {
+        Self {
+            idle_at: Instant::EPOCH,
+            replace_at: Instant::EPOCH,
+        }
+    }
+
+    /// Begins a lifetime. Its length is random, so that clients which have connected together
+    /// after a restart do not repeat their handshakes together.
+    pub(crate) fn begin_lifetime(&mut self, now: Instant, host: &HostTrust, jitter: &mut Jitter) {
+        let lifetime = MAX_LIFETIME.saturating_sub(jitter.draw_up_to(MAX_JITTER));
+
+        self.replace_at = if host.is_fallback() {
+            // A connection that was opened without DNS grants no leases.
+            now
+        } else {
+            now.saturating_add(lifetime)
+        };
+    }
+
+    #[inline]
+    pub(crate) fn on_use(&mut self, now: Instant) {
+        self.idle_at = self.idle_at.max(now.saturating_add(MAX_IDLE));
+    }
+
+    /// Returns whether the connection is to be replaced.
+    #[inline]
+    pub(crate) fn is_old(&self, now: Instant) -> bool {
+        now >= self.replace_at
+    }
+
+    /// Returns whether a device on the way may have dropped the connection since its last use.
+    #[inline]
+    pub(crate) fn needs_test(&self, now: Instant) -> bool {
+        now >= self.idle_at
+    }
+
+    /// Returns whether the connection has been idle for a whole lifetime.
+    pub(crate) fn is_unused(&self, now: Instant) -> bool {
+        now >= self.idle_at.saturating_add(MAX_LIFETIME)
+    }
+}
+
+/// How long a connection may be idle without a test. Load balancers, firewalls and NAT drop
+/// connections that carry nothing: most after minutes, some after seconds.
+const MAX_IDLE: Duration = Duration::from_secs(1);
+
+/// A connection in use is replaced after this time at most, because its address may lead to another
+/// server by then, and its credentials may expire.
+pub(super) const MAX_LIFETIME: Duration = Duration::from_secs(30);
+
+/// How much shorter than [`MAX_LIFETIME`] a lifetime may be.
+const MAX_JITTER: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use redlock_core::{Cause, CauseKind};
+
+    use super::*;
+    use crate::redis::connect::Resolved;
+    use crate::redis::rules::testing::at;
+
+    #[test]
+    fn connection_needs_a_test_a_second_after_its_latest_use() {
+        let mut age = ConnectionAge::new();
+        age.on_use(at(500));
+        age.on_use(at(400));
+
+        assert!(!age.needs_test(at(1_499)));
+        assert!(age.needs_test(at(1_500)));
+        assert!(!age.is_unused(at(31_499)));
+        assert!(age.is_unused(at(31_500)));
+    }
+
+    #[test]
+    fn connection_is_old_after_its_lifetime_and_a_fallback_at_once() {
+        let mut age = ConnectionAge::new();
+        let mut host = HostTrust::default();
+        age.begin_lifetime(at(0), &host, &mut Jitter::new(0));
+        assert!(!age.is_old(at(24_999)));
+        assert!(age.is_old(at(30_000)));
+
+        let mut resolved = Resolved::default();
+        resolved.failure = Some(Cause::new(CauseKind::Unreachable));
+        host.on_opened(resolved, None);
+        age.begin_lifetime(at(1), &host, &mut Jitter::new(0));
+        assert!(age.is_old(at(1)));
+    }
+}

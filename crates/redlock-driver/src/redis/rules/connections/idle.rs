@@ -1,0 +1,140 @@
+//! Tests a connection that was idle. It may be slow, or a device on the way may have dropped it
+//! without closing it. So it is given up only when another one is open before it has replied.
+//!
+//! If its first reply takes long, another connection is opened. Requests that can go on there are
+//! written at once:
+//!
+//! - An acquire fails as stale when the new connection has replied first. Its lease repeats it with
+//!   a new token.
+//! - The release of a dropped lease is copied to the new connection.
+//!
+//! Other requests wait for the reply to a *probe*, a command that changes nothing. A second release
+//! could not tell whether the lease was lost, an extension with an unknown result would limit the
+//! ttl of all later ones, and a take-over or a script of a queue would find its own work done.
+
+use std::time::Duration;
+
+use redlock_core::{Cause, Instant};
+
+use crate::redis::connect::CONNECT_TIMEOUT;
+use crate::redis::rules::pipeline::{Entry, Pipeline};
+use crate::request::{Request, Role};
+
+/// The test of an idle connection. It sends one probe at most. It fails only if the dial has failed
+/// and the connection has had [`CONNECT_TIMEOUT`] to reply.
+#[derive(Debug, PartialEq)]
+pub(crate) struct IdleTest {
+    ends_at: Instant,
+    dial_failure: Option<Cause>,
+    has_probe: bool,
+}
+
+impl IdleTest {
+    pub(crate) const fn new(now: Instant) -> Self {
+        Self {
+            ends_at: now.saturating_add(CONNECT_TIMEOUT),
+            dial_failure: None,
+            has_probe: false,
+        }
+    }
+
+    /// Returns how long the reply to the first request may take until another connection is opened.
+    pub(crate) fn dial_delay(now: Instant, request: &Request) -> Duration {
+        let time_left = request.deadline.saturating_since(now);
+        (time_left / 4).min(MAX_DIAL_DELAY)
+    }
+
+    /// Queues a probe if this request must not be written before the end of the test. `is_urgent`
+    /// is true for the release of a dropped lease.
+    pub(crate) fn on_request<S>(
+        &mut self,
+        request: &Request,
+        is_urgent: bool,
+        connection: &mut Pipeline<S>,
+    ) {
+        let may_go_untested = match request.role {
+            Role::Acquire => !request.is_repair && request.overridden().is_none(),
+            Role::Release => is_urgent,
+            Role::Extend | Role::Other => false,
+        };
+
+        if !may_go_untested && !self.has_probe {
+            self.has_probe = true;
+            connection.push(Entry::probe_for(request));
+        }
+    }
+
+    /// Returns whether a probe was sent. From then on, all requests wait for the end of the test.
+    pub(crate) const fn has_probe(&self) -> bool {
+        self.has_probe
+    }
+
+    /// Returns until when the connection may still reply if the dial fails.
+    pub(crate) const fn ends_at(&self) -> Instant {
+        self.ends_at
+    }
+
+    pub(crate) fn on_dial_failed(&mut self, cause: Cause) {
+        self.dial_failure = Some(cause);
+    }
+
+    /// Returns when the test fails without a reply, or `None` unless the dial has failed.
+    pub(crate) fn fails_at(&self) -> Option<Instant> {
+        self.dial_failure.is_some().then_some(self.ends_at)
+    }
+
+    /// Returns why the test has failed, if it has.
+    pub(crate) fn failure(&self, now: Instant) -> Option<Cause> {
+        if now < self.ends_at {
+            return None;
+        }
+        self.dial_failure.clone()
+    }
+}
+
+/// How long the first reply may take before another connection is opened. A round trip to most
+/// servers is shorter.
+const MAX_DIAL_DELAY: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use redlock_core::CauseKind;
+
+    use super::*;
+    use crate::redis::rules::testing::{at, connection};
+    use crate::redis::testing::{delete, extend, set};
+
+    #[test]
+    fn requests_that_cannot_go_on_elsewhere_share_one_probe() {
+        let repair = Request {
+            is_repair: true,
+            ..set(1, 1)
+        };
+        for (request, is_urgent, probes) in [
+            (set(1, 1), false, 0),
+            (delete(1, 1), true, 0),
+            (delete(1, 1), false, 1),
+            (extend(1, 1), true, 1),
+            (repair, false, 1),
+        ] {
+            let mut test = IdleTest::new(at(0));
+            let mut connection = connection();
+            test.on_request(&request, is_urgent, &mut connection);
+            test.on_request(&request, is_urgent, &mut connection);
+
+            assert_eq!(connection.len(), probes, "{request:?}");
+            assert_eq!(test.has_probe(), probes == 1);
+        }
+    }
+
+    #[test]
+    fn fails_only_at_its_end_and_after_a_failed_dial() {
+        let mut test = IdleTest::new(at(0));
+        assert_eq!(test.failure(at(1_000)), None);
+
+        let cause = Cause::new(CauseKind::Unreachable);
+        test.on_dial_failed(cause.clone());
+        assert_eq!(test.failure(at(999)), None);
+        assert_eq!(test.failure(at(1_000)), Some(cause));
+    }
+}

@@ -1,0 +1,416 @@
+//! Keeps the open connections of a node, and decides which of them are closed.
+//!
+//! - The *current* connection is in use, or being tested after it was idle.
+//! - A *retired* one takes no new requests, and stays open for the replies that are missing.
+//! - The *stalled* one is the retired connection that was in use last, as long as no other has
+//!   taken its place. It is used again if it replies.
+//! - The *kept* one is a retired connection that [`HostTrust`] prefers to the current one.
+
+use std::collections::VecDeque;
+use std::mem;
+
+use redlock_core::Instant;
+
+use super::host_name::HostTrust;
+use crate::redis::codec::Capabilities;
+use crate::redis::rules::outbox::{Outbox, Output, Reason};
+use crate::redis::rules::pipeline::{Batch, Entry, Liveness, Mode, Pipeline, PipelineOptions};
+use crate::request::{Request, RequestId, Role};
+
+/// The open connections of a node.
+///
+/// Each has a number, its *generation*, that is never used again. After
+/// [`take_excess`](Self::take_excess), at most [`MAX_RETIRED`] are retired.
+pub(crate) struct ConnectionSet<S> {
+    current: Option<Pipeline<S>>,
+    /// In the order in which they were retired.
+    retired: Vec<Pipeline<S>>,
+    options: PipelineOptions,
+    /// What the next connection assumes about its server.
+    capabilities: Capabilities,
+    /// The generation of the connection that is current, or was so last.
+    last_generation: u64,
+    /// How many connections have been opened.
+    opened: u64,
+}
+
+/// Opening, retiring and closing.
+impl<S> ConnectionSet<S> {
+    pub(crate) fn new(options: PipelineOptions) -> Self {
+        Self {
+            current: None,
+            retired: Vec::new(),
+            options,
+            capabilities: Capabilities::default(),
+            last_generation: 0,
+            opened: 0,
+        }
+    }
+
+    /// Makes the set that has only a user's connection, with generation 0.
+    pub(crate) fn unmanaged() -> Self {
+        let options = PipelineOptions::default();
+        let capabilities = Capabilities::of_several_servers();
+        Self {
+            current: Some(Pipeline::new(0, capabilities, Mode::Singly, options)),
+            ..Self::new(options)
+        }
+    }
+
+    /// Adds a new connection as the current one, and returns its generation.
+    pub(crate) fn open(&mut self, mode: Mode) -> u64 {
+        debug_assert!(self.current.is_none(), "the last connection was not left");
+
+        self.opened += 1;
+        self.last_generation = self.opened;
+
+        let capabilities = mem::take(&mut self.capabilities);
+        self.current = Some(Pipeline::new(self.opened, capabilities, mode, self.options));
+        self.opened
+    }
+
+    /// Takes out the current connection. The next one begins with what it knows of the server.
+    pub(crate) fn take_current(&mut self, reason: &Reason) -> Option<Pipeline<S>> {
+        let connection = self.current.take()?;
+        self.capabilities = match reason {
+            Reason::Broken(_) => connection.capabilities().for_next_connection(),
+            Reason::Stalled | Reason::Replaced => connection.capabilities().for_replacement(),
+        };
+        Some(connection)
+    }
+
+    pub(crate) fn add_retired(&mut self, connection: Pipeline<S>) {
+        self.retired.push(connection);
+    }
+
+    /// Takes out the retired connection that is needed least, if there are too many. `reason` is
+    /// why the last one was retired.
+    pub(crate) fn take_excess(&mut self, reason: &Reason, host: &HostTrust) -> Option<Pipeline<S>> {
+        if self.retired.len() <= MAX_RETIRED {
+            return None;
+        }
+
+        let mut candidates = self.retired.iter();
+        if *reason == Reason::Replaced {
+            // The last one still works, and is about to reply.
+            candidates.next_back();
+        }
+        let mut candidates = candidates.filter(|it| !host.keeps(it.generation()));
+
+        // A connection with an unanswered acquire is needed to send the release behind it.
+        let stale = candidates
+            .clone()
+            .find(|it| it.liveness() == Liveness::Stale);
+        let without_acquires = candidates.clone().find(|it| it.acquiring().is_empty());
+        let oldest = candidates.next();
+
+        let least_needed = stale.or(without_acquires).or(oldest)?;
+        self.take_retired(least_needed.generation())
+    }
+
+    /// Takes out the connection of this generation, if it is retired.
+    pub(crate) fn take_retired(&mut self, generation: u64) -> Option<Pipeline<S>> {
+        let index = self
+            .retired
+            .iter()
+            .position(|it| it.generation() == generation)?;
+        Some(self.retired.remove(index))
+    }
+
+    pub(crate) fn take_all_retired(&mut self) -> Vec<Pipeline<S>> {
+        mem::take(&mut self.retired)
+    }
+
+    /// Takes out all connections, the current one last.
+    pub(crate) fn take_all(&mut self) -> impl Iterator<Item = Pipeline<S>> + use<S> {
+        let retired = self.take_all_retired();
+        retired.into_iter().chain(self.current.take())
+    }
+
+    /// Makes a connection the current one again that was taken out of the retired ones.
+    pub(crate) fn revive(&mut self, mut connection: Pipeline<S>) {
+        debug_assert!(self.current.is_none(), "the last connection was not left");
+
+        connection.revive();
+        self.last_generation = connection.generation();
+        self.current = Some(connection);
+    }
+
+    /// Closes the retired connections whose replies are not awaited, except the stalled one and
+    /// the generations for which `is_needed` is true.
+    pub(crate) fn close_finished(&mut self, is_needed: impl Fn(u64) -> bool, out: &mut Outbox<S>) {
+        let stalled = self.stalled();
+        let is_finished = |connection: &mut Pipeline<S>| {
+            let generation = connection.generation();
+            connection.is_idle() && stalled != Some(generation) && !is_needed(generation)
+        };
+
+        for connection in self.retired.extract_if(.., is_finished) {
+            out.push(Output::Close(connection.generation()));
+        }
+    }
+}
+
+/// Finding connections.
+impl<S> ConnectionSet<S> {
+    pub(crate) const fn current(&self) -> Option<&Pipeline<S>> {
+        self.current.as_ref()
+    }
+
+    pub(crate) const fn current_mut(&mut self) -> Option<&mut Pipeline<S>> {
+        self.current.as_mut()
+    }
+
+    pub(crate) fn retired(&self) -> &[Pipeline<S>] {
+        &self.retired
+    }
+
+    pub(crate) fn retired_mut(&mut self) -> impl Iterator<Item = &mut Pipeline<S>> {
+        self.retired.iter_mut()
+    }
+
+    /// Returns all connections, the current one first.
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Pipeline<S>> {
+        self.current.iter_mut().chain(&mut self.retired)
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self, generation: u64) -> Option<&mut Pipeline<S>> {
+        self.iter_mut().find(|it| it.generation() == generation)
+    }
+
+    pub(crate) fn is_current(&self, generation: u64) -> bool {
+        self.current()
+            .is_some_and(|it| it.generation() == generation)
+    }
+
+    /// Returns the generation of the connection that is current, or was so last.
+    pub(crate) const fn last_generation(&self) -> u64 {
+        self.last_generation
+    }
+
+    /// Returns when the server has last replied on the current connection.
+    pub(crate) fn replied_at(&self) -> Option<Instant> {
+        self.current()?.replied_at()
+    }
+
+    /// Returns the generation of the stalled connection.
+    pub(crate) fn stalled(&self) -> Option<u64> {
+        if self.current.is_some() {
+            return None;
+        }
+
+        let last = self.retired.last()?;
+        let is_stalled = last.generation() == self.last_generation && last.expects_reply();
+        is_stalled.then_some(self.last_generation)
+    }
+
+    /// Returns the generation of the current or stalled connection, if a reply is missing on it.
+    pub(crate) fn late(&self) -> Option<u64> {
+        match &self.current {
+            Some(connection) if connection.expects_reply() => Some(connection.generation()),
+            Some(_) => None,
+            None => self.stalled(),
+        }
+    }
+
+    /// Returns the generation of the first retired connection, or else of the current one.
+    pub(crate) fn oldest(&self) -> Option<u64> {
+        let oldest = self.retired.first().or(self.current.as_ref())?;
+        Some(oldest.generation())
+    }
+
+    /// Returns whether a kept connection is open.
+    pub(crate) fn has_kept(&self, host: &HostTrust) -> bool {
+        self.retired.iter().any(|it| host.keeps(it.generation()))
+    }
+}
+
+/// The requests on the connections.
+impl<S> ConnectionSet<S> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry<S>> {
+        let all = self.current.iter().chain(&self.retired);
+        all.flat_map(Pipeline::entries)
+    }
+
+    /// Returns the requests on the connections that may still reply.
+    pub(crate) fn live_entries(&self) -> impl Iterator<Item = &Entry<S>> {
+        let retired = self
+            .retired
+            .iter()
+            .filter(|it| it.liveness() != Liveness::Stale);
+        self.current
+            .iter()
+            .chain(retired)
+            .flat_map(Pipeline::entries)
+    }
+
+    /// Takes the sink out of a request that its caller does not wait for any more.
+    pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
+        self.iter_mut().find_map(|connection| connection.cancel(id))
+    }
+
+    /// Returns whether there is a batch to write, if the current connection may also take
+    /// `waiting` requests of the node.
+    pub(crate) fn can_write(&self, waiting: usize) -> bool {
+        self.current().is_some_and(|it| it.can_write(waiting))
+            || self.retired.iter().any(|it| it.can_write(0))
+    }
+
+    /// Returns the next batch of a retired connection.
+    pub(crate) fn write_retired(&mut self, now: Instant) -> Option<Batch> {
+        self.retired_mut()
+            .find_map(|connection| connection.write(now, &mut VecDeque::new()))
+    }
+
+    /// Returns whether a request on the current connection has had no reply in time.
+    pub(crate) fn has_late_request(&self, now: Instant) -> bool {
+        let mut entries = self.current.iter().flat_map(Pipeline::entries);
+        entries.any(|entry| entry.is_late(now))
+    }
+
+    /// Clears the timeouts that have passed. Returns a copy of each late release, to be sent again.
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<Entry<S>> {
+        let oldest_first = self.retired.iter_mut().chain(&mut self.current);
+        let entries = oldest_first.flat_map(Pipeline::entries_mut);
+
+        let mut copies = Vec::new();
+        for entry in entries.filter(|entry| entry.is_late(now)) {
+            entry.timeout = None;
+            if entry.is_open_release() {
+                copies.push(entry.copy_after_timeout());
+            }
+        }
+        copies
+    }
+
+    /// Lets a new connection race with the retired ones that were idle and have not replied since.
+    /// Returns a copy of each of their releases, to be sent again.
+    ///
+    /// If callers wait for acquires there, the new connection gets a probe. Only its reply shows
+    /// that the old ones are dead, because a slow server accepts connections too.
+    pub(crate) fn race_untested(&mut self) -> Vec<Entry<S>> {
+        let mut copies = Vec::new();
+        let mut probe = None;
+
+        let entries = self.untested_mut().flat_map(Pipeline::entries_mut);
+        for entry in entries.filter(|entry| entry.sink.is_some()) {
+            if entry.is_open_release() {
+                copies.push(entry.copy_after_timeout());
+            } else if entry.request.role == Role::Acquire && probe.is_none() {
+                probe = Some(Entry::probe_for(&entry.request));
+            }
+        }
+
+        if let Some(probe) = probe
+            && let Some(connection) = &mut self.current
+        {
+            connection.push(probe);
+        }
+        copies
+    }
+
+    /// Fails the acquires on the untested connections, because the current one has replied first.
+    /// `key_expiry` returns when the key of such an acquire must have expired.
+    pub(crate) fn fail_untested(
+        &mut self,
+        key_expiry: impl Fn(&Request) -> Instant,
+        out: &mut Outbox<S>,
+    ) {
+        for connection in self.untested_mut() {
+            for answer in connection.mark_stale(&key_expiry) {
+                out.deliver(answer);
+            }
+            for timeout in connection.entries().filter_map(|entry| entry.timeout) {
+                out.wake_at(timeout);
+            }
+        }
+    }
+
+    fn untested_mut(&mut self) -> impl Iterator<Item = &mut Pipeline<S>> {
+        self.retired_mut()
+            .filter(|it| it.liveness() == Liveness::Untested)
+    }
+}
+
+/// How many replaced connections stay open for missing replies.
+pub(crate) const MAX_RETIRED: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use redlock_core::{Cause, CauseKind, Fault};
+
+    use super::*;
+    use crate::redis::rules::testing::{at, entry, outputs, results};
+    use crate::redis::testing::{delete, extend, set};
+
+    /// Makes a set with one retired connection for each request. Ids and generations count from 1.
+    fn retired_with(requests: impl IntoIterator<Item = Request>) -> ConnectionSet<()> {
+        let mut all = ConnectionSet::new(PipelineOptions::default());
+        for request in requests {
+            let generation = all.open(Mode::Batches);
+            let mut connection = all.take_current(&Reason::Stalled).unwrap();
+            connection.write(at(0), &mut [entry(generation, request)].into());
+            connection.retire();
+            all.add_retired(connection);
+        }
+        all
+    }
+
+    #[test]
+    fn retired_connection_is_closed_unless_it_is_awaited_needed_or_stalled() {
+        let mut all = retired_with(vec![extend(1, 1); 4]);
+        let out = &mut Outbox::new();
+        for id in 2..=4 {
+            all.cancel(RequestId(id)).unwrap();
+        }
+
+        all.close_finished(|generation| generation == 2, out);
+        assert_eq!(outputs(out), [Output::Close(3)]);
+
+        all.open(Mode::Batches);
+        all.close_finished(|_| false, out);
+        assert_eq!(outputs(out), [2, 4].map(Output::Close));
+    }
+
+    #[test]
+    fn excess_connection_is_one_without_acquires_unless_that_is_about_to_reply() {
+        let host = HostTrust::default();
+        for (reason, expected) in [(Reason::Stalled, 5), (Reason::Replaced, 1)] {
+            let mut requests = vec![set(1, 1); MAX_RETIRED];
+            requests.push(extend(1, 1));
+            let mut all = retired_with(requests);
+
+            let excess = all.take_excess(&reason, &host).unwrap();
+            assert_eq!(excess.generation(), expected);
+            assert!(all.take_excess(&reason, &host).is_none());
+        }
+    }
+
+    #[test]
+    fn generation_is_not_used_again_after_an_older_connection_was_revived() {
+        let mut all = retired_with([set(1, 1), set(2, 1)]);
+        let first = all.take_retired(1).unwrap();
+        all.revive(first);
+        assert_eq!(all.last_generation(), 1);
+
+        all.take_current(&Reason::Replaced);
+        assert_eq!(all.open(Mode::Batches), 3);
+    }
+
+    #[test]
+    fn untested_connections_pass_on_their_releases_and_fail_their_acquires() {
+        let mut all = retired_with([set(1, 1), delete(2, 1)]);
+        all.retired_mut().for_each(Pipeline::mark_untested);
+        all.open(Mode::Batches);
+
+        assert_eq!(all.race_untested().len(), 1);
+        assert_eq!(all.current().unwrap().len(), 1, "the probe");
+
+        let out = &mut Outbox::new();
+        all.fail_untested(|_| at(70), out);
+        let stale = Fault::Unknown(Cause::new(CauseKind::Stale));
+        assert_eq!(results(out), [Err(stale)]);
+        assert_eq!(out.timeout(), Some(at(70)));
+    }
+}

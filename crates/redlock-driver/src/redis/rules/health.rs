@@ -1,0 +1,153 @@
+//! Finds out whether the server of a node replies in time and may vote, and reports that to users.
+//!
+//! The phase of the node cannot tell that: a frozen server accepts connections, so its node is up
+//! again after each dial.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock_core::{Cause, Instant, Quarantine, Reply};
+
+use super::outbox::{Outbox, Output};
+use crate::redis::connect::Uptime;
+use crate::request::{HealthEvent, HealthTracker};
+
+/// What a node knows of the health of its server. Each event of the tracker becomes an output.
+pub(crate) struct HealthReporter {
+    tracker: Arc<HealthTracker>,
+    /// The earliest timeout of the requests since the last reply. Their own timeouts do not serve
+    /// for that: they begin again on a new connection, and so end after their callers have failed.
+    reply_due: Option<Instant>,
+    /// What is known of the last restart of the server, if there is a restart guard.
+    quarantine: Option<Quarantine>,
+}
+
+impl HealthReporter {
+    pub(crate) fn new(tracker: Arc<HealthTracker>, restart_guard: Option<Duration>) -> Self {
+        Self {
+            tracker,
+            reply_due: None,
+            quarantine: restart_guard.map(Quarantine::new),
+        }
+    }
+
+    pub(crate) fn tracker(&self) -> &HealthTracker {
+        &self.tracker
+    }
+
+    /// Notes that the server has to reply by `timeout`. `unanswered` counts the earlier requests.
+    #[inline]
+    pub(crate) fn expect_reply(&mut self, timeout: Instant, unanswered: usize) {
+        let is_earliest = self.reply_due.is_none_or(|due| timeout < due);
+
+        // If all earlier requests have ended without a reply, their timeouts do not count.
+        if is_earliest || unanswered == 0 {
+            self.reply_due = Some(timeout);
+        }
+    }
+
+    /// Forgets when a reply is due, because one has come or the node stops.
+    pub(crate) const fn expect_no_reply(&mut self) {
+        self.reply_due = None;
+    }
+
+    pub(crate) const fn reply_due(&self) -> Option<Instant> {
+        self.reply_due
+    }
+
+    /// Takes out the time at which a reply was due, if that has passed.
+    pub(crate) fn take_overdue(&mut self, now: Instant) -> Option<Instant> {
+        self.reply_due.take_if(|due| now >= *due)
+    }
+
+    /// Takes what the server says about its last restart.
+    pub(crate) fn on_uptime(&mut self, now: Instant, uptime: Uptime) {
+        let Some(quarantine) = &mut self.quarantine else {
+            return;
+        };
+
+        match uptime {
+            Uptime::Known(run_id, uptime) => quarantine.observe(now, &run_id, uptime),
+            Uptime::Unknown(reason) => quarantine.observe_unknown(reason),
+        }
+        self.tracker.set_quarantine(now, quarantine);
+    }
+
+    /// Returns the state of the restart guard, if there is one.
+    pub(crate) const fn quarantine(&self) -> Option<&Quarantine> {
+        self.quarantine.as_ref()
+    }
+
+    #[inline]
+    pub(crate) fn report_reply<S>(&self, now: Instant, reply: &Reply, out: &mut Outbox<S>) {
+        if let Some(event) = self.tracker.on_reply(now, reply) {
+            out.push(Output::Health(event));
+        }
+    }
+
+    pub(crate) fn report_connected<S>(&self, now: Instant, out: &mut Outbox<S>) {
+        if let Some(event) = self.tracker.on_connected(now) {
+            out.push(Output::Health(event));
+        }
+    }
+
+    /// Reports the node as down. There is no event if it is down for the same cause already.
+    pub(crate) fn report_down<S>(&self, now: Instant, cause: Cause, out: &mut Outbox<S>) {
+        if let Some(event) = self.tracker.on_down(now, cause) {
+            out.push(Output::Health(event));
+        }
+    }
+
+    /// Reports the node as down, always with an event, so that each failed dial is logged.
+    pub(crate) fn report_failure<S>(&self, now: Instant, cause: Cause, out: &mut Outbox<S>) {
+        let event = self.tracker.on_down(now, cause.clone());
+        out.push(Output::Health(
+            event.unwrap_or(HealthEvent::StillDown(cause)),
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use redlock_core::CauseKind;
+
+    use super::*;
+    use crate::redis::rules::testing::{at, outputs};
+    use crate::redis::testing::set;
+
+    #[test]
+    fn reply_is_overdue_once_at_the_earliest_timeout_of_the_unanswered_requests() {
+        let mut health = HealthReporter::new(Arc::default(), None);
+        health.expect_reply(at(5), 0);
+        for (unanswered, timeout) in [20, 10, 30].into_iter().enumerate() {
+            health.expect_reply(at(timeout), unanswered);
+        }
+
+        assert_eq!(health.take_overdue(at(9)), None);
+        assert_eq!(health.take_overdue(at(10)), Some(at(10)));
+        assert_eq!(health.take_overdue(at(10)), None);
+    }
+
+    #[test]
+    fn same_cause_is_logged_again_only_for_a_failure() {
+        let health = HealthReporter::new(Arc::default(), None);
+        let cause = || Cause::new(CauseKind::Unreachable);
+        let out = &mut Outbox::new();
+        health.report_down(at(0), cause(), out);
+        health.report_down(at(1), cause(), out);
+        health.report_failure(at(2), cause(), out);
+
+        let events = [HealthEvent::Down(cause()), HealthEvent::StillDown(cause())];
+        assert_eq!(outputs(out), events.map(Output::Health));
+    }
+
+    #[test]
+    fn restart_guard_counts_from_the_start_of_the_server() {
+        let mut health = HealthReporter::new(Arc::default(), Some(Duration::from_secs(3)));
+        health.on_uptime(at(0), Uptime::Known("id".into(), Duration::from_secs(1)));
+
+        let quarantine = health.quarantine().unwrap();
+        set(1, 1).check(quarantine, at(1_999)).unwrap_err();
+        set(1, 1).check(quarantine, at(2_000)).unwrap();
+    }
+}

@@ -1,0 +1,193 @@
+//! Splits the result of the call that has written a batch into the replies to its requests.
+
+use std::collections::VecDeque;
+use std::mem;
+use std::time::Duration;
+
+use redis::Value;
+use redlock_core::{Cause, Fault, Instant, Reply};
+
+use super::batch::{CallResult, MAX_BATCH, UNEXPECTED};
+use super::check::Checked;
+use super::entry::Entry;
+use super::in_flight::SentBatch;
+use super::{joined_scripts, replicas};
+use crate::redis::codec;
+
+/// A batch whose replies are being read.
+pub(crate) struct BatchReplies<S> {
+    number: u64,
+    /// The requests whose replies are not read yet.
+    entries: VecDeque<Entry<S>>,
+    outcome: BatchOutcome,
+    /// Why replicas have not confirmed its writes.
+    unconfirmed: Option<Cause>,
+    /// Set if it ends with a check.
+    checked: Option<Checked>,
+    took: Duration,
+}
+
+/// How the call of a batch has ended.
+enum BatchOutcome {
+    /// With one value for each command.
+    Values(Vec<Value>),
+    /// With the server's error for its only command.
+    Error(Reply),
+    /// With one fault for all requests. The connection can be used further.
+    Failed(Fault),
+    /// With one fault for all requests. The connection is closed, or its next reply may belong to
+    /// another command.
+    Broken(Fault),
+}
+
+impl<S> BatchReplies<S> {
+    /// Takes the result of a batch, and reads the replies to the commands behind its requests.
+    /// `replicas` is how many must confirm a write.
+    #[inline]
+    pub(super) fn new(
+        now: Instant,
+        batch: SentBatch<S>,
+        result: CallResult,
+        replicas: u32,
+    ) -> Self {
+        let mut outcome = BatchOutcome::new(result, batch.commands);
+
+        // A batch has its requests, then the `WAIT`, then the check. It is read from its end.
+        let mut checked = None;
+        let mut unconfirmed = None;
+        if let BatchOutcome::Values(values) = &mut outcome {
+            if batch.has_check {
+                checked = Some(Checked::read(values));
+            }
+            if batch.has_wait
+                && let Some(wait) = values.pop()
+            {
+                unconfirmed = replicas::read_wait(wait, replicas);
+            }
+        }
+
+        Self {
+            number: batch.number,
+            entries: batch.entries,
+            outcome,
+            unconfirmed,
+            checked,
+            took: now.saturating_since(batch.written_at),
+        }
+    }
+
+    /// Returns why the connection cannot be used any more, if that is so.
+    pub(crate) fn broken(&self) -> Option<&Cause> {
+        match &self.outcome {
+            BatchOutcome::Broken(fault) => Some(fault.cause()),
+            _ => None,
+        }
+    }
+
+    /// Returns the time from the write to the end of the call.
+    pub(crate) const fn took(&self) -> Duration {
+        self.took
+    }
+
+    /// Takes out the result of the check, if the batch had one.
+    pub(crate) const fn take_checked(&mut self) -> Option<Checked> {
+        self.checked.take()
+    }
+
+    pub(super) const fn number(&self) -> u64 {
+        self.number
+    }
+
+    pub(super) const fn has_server_replied(&self) -> bool {
+        matches!(
+            self.outcome,
+            BatchOutcome::Values(_) | BatchOutcome::Error(_)
+        )
+    }
+
+    pub(super) fn values(&self) -> Option<&[Value]> {
+        match &self.outcome {
+            BatchOutcome::Values(values) => Some(values),
+            _ => None,
+        }
+    }
+
+    /// Returns why replicas have not confirmed the writes of the batch.
+    pub(super) const fn unconfirmed(&self) -> Option<&Cause> {
+        self.unconfirmed.as_ref()
+    }
+
+    /// Returns the requests that are not taken out yet.
+    pub(super) const fn entries(&self) -> &VecDeque<Entry<S>> {
+        &self.entries
+    }
+
+    #[inline]
+    pub(super) fn pop_entry(&mut self) -> Option<Entry<S>> {
+        self.entries.pop_front()
+    }
+
+    /// Takes out the reply to one request of the batch.
+    #[inline]
+    pub(super) fn take_reply(&mut self, entry: &Entry<S>) -> Result<Reply, Fault> {
+        let values = match &mut self.outcome {
+            BatchOutcome::Values(values) => values,
+            BatchOutcome::Error(reply) => return Ok(reply.clone()),
+            BatchOutcome::Failed(fault) | BatchOutcome::Broken(fault) => return Err(fault.clone()),
+        };
+        let Some(value) = values.get_mut(usize::from(entry.place.command)) else {
+            return Err(UNEXPECTED);
+        };
+
+        match entry.place.joined {
+            None => Ok(codec::reply(mem::replace(value, Value::Nil))),
+            Some(joined) if entry.request.is_script() => {
+                joined_scripts::take_reply(&entry.request, joined, value)
+            }
+            // Deletes that share a script each get its whole reply.
+            Some(_) => Ok(codec::reply(value.clone())),
+        }
+    }
+
+    /// Swaps the emptied list of requests with `spare`, if it serves the next batch better.
+    ///
+    /// Callers and the task run on different threads, and it is slow to free memory that another
+    /// thread has allocated.
+    #[inline]
+    pub(super) fn recycle(&mut self, spare: &mut VecDeque<Entry<S>>) {
+        debug_assert!(self.entries.is_empty());
+
+        let capacity = self.entries.capacity();
+        if capacity >= spare.capacity() && capacity <= MAX_BATCH {
+            mem::swap(spare, &mut self.entries);
+        }
+    }
+}
+
+impl BatchOutcome {
+    /// Classifies the result of a call that has written this many commands.
+    #[inline]
+    fn new(result: CallResult, commands: usize) -> Self {
+        let error = match result.values {
+            Ok(values) if values.len() == commands => return Self::Values(values),
+            Ok(_) => return Self::Broken(UNEXPECTED),
+            Err(error) => error,
+        };
+
+        // A connection that fails at the first poll broke while it was idle.
+        let is_unsent = result.at_once && error.is_connection_dropped();
+        let fault = match codec::error_reply(&error) {
+            // It is the error of one of the commands. The others may have been executed.
+            Ok(_) if commands > 1 => UNEXPECTED,
+            Ok(reply) => return Self::Error(reply),
+            Err(Fault::Unknown(cause)) if is_unsent => Fault::NotExecuted(cause),
+            Err(fault) => fault,
+        };
+
+        if codec::breaks_connection(&error) {
+            Self::Broken(fault)
+        } else {
+            Self::Failed(fault)
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Keeps the batches of a connection that are written and have no replies yet.
+
+use std::collections::VecDeque;
+
+use redlock_core::{Instant, Token};
+
+use super::entry::Entry;
+use crate::request::RequestId;
+
+/// The batches in flight, in the order of their numbers, which is that of their writes.
+pub(super) struct InFlightBatches<S> {
+    batches: VecDeque<SentBatch<S>>,
+    /// The number of requests in all batches.
+    requests: usize,
+}
+
+pub(super) struct SentBatch<S> {
+    pub(super) number: u64,
+    pub(super) written_at: Instant,
+    /// How many commands were written. Each has one reply.
+    pub(super) commands: usize,
+    /// A `WAIT` for the setting `replicas` follows its requests.
+    pub(super) has_wait: bool,
+    /// It ends with the `WAIT` and `ROLE` of a check.
+    pub(super) has_check: bool,
+    /// The highest id of its requests.
+    pub(super) last_id: Option<RequestId>,
+    pub(super) entries: VecDeque<Entry<S>>,
+}
+
+impl<S> InFlightBatches<S> {
+    pub(super) const fn new() -> Self {
+        Self {
+            batches: VecDeque::new(),
+            requests: 0,
+        }
+    }
+
+    #[inline]
+    pub(super) fn push(&mut self, batch: SentBatch<S>) {
+        self.requests += batch.entries.len();
+        self.batches.push_back(batch);
+    }
+
+    #[inline]
+    pub(super) fn remove(&mut self, number: u64) -> Option<SentBatch<S>> {
+        let index = self
+            .batches
+            .binary_search_by_key(&number, |batch| batch.number)
+            .ok()?;
+        let batch = self.batches.remove(index)?;
+        self.requests -= batch.entries.len();
+        Some(batch)
+    }
+
+    /// Notes that the release of a token in the batch with this number has its reply. The requests
+    /// for that token in earlier batches are marked as overtaken.
+    #[inline]
+    pub(super) fn on_released(&mut self, token: Token, number: u64) {
+        let earlier = self.batches.iter_mut().take_while(|it| it.number < number);
+        for batch in earlier {
+            for entry in &mut batch.entries {
+                entry.overtaken |= entry.request.token == Some(token);
+            }
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    pub(super) fn count_batches(&self) -> usize {
+        self.batches.len()
+    }
+
+    pub(super) const fn count_requests(&self) -> usize {
+        self.requests
+    }
+
+    /// Returns whether a `WAIT` for the setting `replicas` has no reply.
+    pub(super) fn has_wait(&self) -> bool {
+        self.batches.iter().any(|batch| batch.has_wait)
+    }
+
+    /// Returns when the check was written that has no reply.
+    pub(super) fn checking_since(&self) -> Option<Instant> {
+        let batch = self.batches.iter().find(|batch| batch.has_check)?;
+        Some(batch.written_at)
+    }
+
+    pub(super) fn entries(&self) -> impl DoubleEndedIterator<Item = &Entry<S>> {
+        self.batches.iter().flat_map(|batch| &batch.entries)
+    }
+
+    pub(super) fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry<S>> {
+        self.batches.iter_mut().flat_map(|batch| &mut batch.entries)
+    }
+
+    /// Returns the requests of the batches that may have this id. Thousands of requests may be
+    /// cancelled at once, so each skips the batches before its own.
+    pub(super) fn entries_from(&mut self, id: RequestId) -> impl Iterator<Item = &mut Entry<S>> {
+        self.batches
+            .iter_mut()
+            .filter(move |batch| batch.last_id.is_some_and(|last_id| id <= last_id))
+            .flat_map(|batch| &mut batch.entries)
+    }
+
+    pub(super) fn into_entries(self) -> impl Iterator<Item = Entry<S>> {
+        self.batches.into_iter().flat_map(|batch| batch.entries)
+    }
+}

@@ -1,0 +1,104 @@
+//! Gives a new request its id and its timeout, and says how much room there is for it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use redlock_core::{Cause, CauseKind, Instant};
+
+use super::repeated_releases::{PendingReleases, RELEASE_TIMEOUT};
+use crate::redis::rules::pipeline::Entry;
+use crate::redis::socket::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
+use crate::request::{Request, RequestId, Role, SendOptions};
+
+/// The id of the last request. Ids grow, from 1.
+pub(crate) enum RequestIds {
+    Own(u64),
+    /// All primaries of a cluster share it, so that a request can be cancelled wherever it is.
+    Shared(Arc<AtomicU64>),
+}
+
+impl RequestIds {
+    #[inline]
+    pub(crate) fn take_next(&mut self) -> RequestId {
+        match self {
+            Self::Own(last) => {
+                *last += 1;
+                RequestId(*last)
+            }
+            Self::Shared(last) => RequestId(last.fetch_add(1, Ordering::SeqCst) + 1),
+        }
+    }
+}
+
+/// Sets and returns the time by which the server must reply to a new request.
+///
+/// Fails if the deadline has passed. A release gets a new deadline instead, because its key would
+/// otherwise stay until it expires.
+#[inline]
+pub(crate) fn start_timeout<S>(
+    now: Instant,
+    entry: &mut Entry<S>,
+    options: SendOptions,
+) -> Result<Instant, Cause> {
+    let request = &mut entry.request;
+    if now >= request.deadline {
+        if request.role != Role::Release {
+            return Err(Cause::new(CauseKind::Timeout));
+        }
+        request.deadline = now.saturating_add(RELEASE_TIMEOUT);
+    }
+
+    let time_left = request.deadline.saturating_since(now);
+    entry.reply_timeout = time_left.max(options.reply_timeout);
+
+    let timeout = now.saturating_add(entry.reply_timeout);
+    entry.timeout = Some(timeout);
+    Ok(timeout)
+}
+
+/// Returns the number of unanswered requests at which a node refuses this one.
+#[inline]
+pub(crate) fn max_unanswered<S>(request: &Request, releases: &PendingReleases<S>) -> usize {
+    match request.role {
+        // The node has refused the acquire of this token, so there is no key to delete. With the
+        // limit of other releases, such deletes would fill the room that is kept for renewals.
+        Role::Release if releases.is_needless(request) => ROOM_FOR_ACQUIRES,
+        // After a server has stalled, releases delete the keys that its late acquires have set.
+        Role::Release => MAX_UNANSWERED,
+        // Acquires and their deletes must not crowd out the renewals of leases that are held.
+        Role::Extend => 3 * ROOM_FOR_ACQUIRES,
+        Role::Acquire => ROOM_FOR_ACQUIRES,
+        // Reads and scripts without a lease must leave room for acquires and renewals.
+        Role::Other => ROOM_FOR_ACQUIRES / 2,
+    }
+}
+
+/// How long the reply to a repeated release may take on a user's connection.
+pub(crate) const UNMANAGED_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::redis::rules::testing::{at, entry};
+    use crate::redis::testing::{delete, extend, set};
+
+    #[test]
+    fn only_a_release_is_admitted_at_its_deadline() {
+        let start = |request| start_timeout(at(10), &mut entry(1, request), SendOptions::default());
+
+        assert_eq!(start(set(1, 11)), Ok(at(11)));
+        assert_eq!(start(set(1, 10)), Err(Cause::new(CauseKind::Timeout)));
+        assert_eq!(start(delete(1, 10)), Ok(at(1_010)));
+    }
+
+    #[test]
+    fn reads_leave_room_for_acquires_and_these_for_renewals_and_releases() {
+        let releases = PendingReleases::<()>::new(false);
+        let read = Request::read("k".into(), at(1));
+        let requests = [read, set(1, 1), extend(1, 1), delete(1, 1)];
+
+        let limits = requests.map(|request| max_unanswered(&request, &releases));
+        assert!(limits.is_sorted_by(|a, b| a < b), "{limits:?}");
+    }
+}

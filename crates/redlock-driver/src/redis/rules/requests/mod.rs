@@ -1,0 +1,7 @@
+//! The parts of a node's machine that decide about requests which are on no connection.
+
+pub(super) mod admission;
+pub(super) mod recent_releases;
+pub(super) mod redirects;
+pub(super) mod repeated_releases;
+pub(super) mod waiting;

@@ -1,0 +1,304 @@
+//! Keeps the requests that leave one primary of a cluster, and notices when that primary is gone.
+//!
+//! A request moves as its [`Entry`], so it keeps its caller, its id, and what its earlier tries may
+//! have done. The *map* says which primary has which slots. A primary that is not in it any more is
+//! *replaced*. The task that monitors the cluster *checks* each shard at a fixed interval.
+
+use std::mem;
+use std::time::Duration;
+
+use redlock_core::{Cause, Instant, Reply, ServerError};
+
+use super::outbox::{Outbox, Output};
+use super::pipeline::{Answer, Entry};
+use super::requests::recent_releases::RecentRelease;
+use super::requests::redirects::{Reroute, reroute};
+use crate::redis::cluster::Redirect;
+use crate::request::{Request, RequestId, Role};
+
+/// What the machine of a primary in a cluster knows beyond that of another server.
+///
+/// - A request leaves only after a reply which says that this primary has not executed it.
+/// - A replaced primary is gone only after [`MAX_SILENCE`] and [`MAX_SILENT_READS`], both counted
+///   from its last reply or its replacement, whichever is later.
+pub(crate) struct ShardState<S> {
+    leaving: Vec<Leaving<S>>,
+    silence: Option<ShardSilence>,
+    /// The primary was replaced at the last check.
+    was_replaced: bool,
+    /// A reply since the last check has said that slots have moved or have no primary.
+    doubts_map: bool,
+    /// When the last reply has come, or the last probe was sent.
+    last_contact: Instant,
+    /// When a probe has last got `MOVED`.
+    probe_moved_at: Option<Instant>,
+}
+
+/// The checks in a row between which no reply has come, although one was expected.
+struct ShardSilence {
+    since: Instant,
+    /// How often the task of the node was asked to read, while the primary was replaced.
+    reads: u8,
+}
+
+/// A request for another primary.
+pub(crate) struct Leaving<S> {
+    pub(crate) entry: Entry<S>,
+    /// Without a redirect, the request goes to the primary of its slot.
+    pub(crate) redirect: Option<Redirect>,
+}
+
+/// What a check has found out about the primary.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ShardCheck {
+    /// The map may be outdated.
+    pub(crate) doubts_map: bool,
+    /// It is replaced and does not reply.
+    pub(crate) is_gone: bool,
+}
+
+/// What the task that monitors the cluster learns from a check.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ShardHealth {
+    /// The map of slots may be outdated.
+    pub(crate) doubts_map: bool,
+    /// A connection or a reply is missing.
+    pub(crate) is_waiting: bool,
+    pub(crate) has_requests: bool,
+    /// A failover could undo a release.
+    pub(crate) is_watching: bool,
+}
+
+/// Requests that leave.
+impl<S> ShardState<S> {
+    pub(crate) const fn new() -> Self {
+        Self {
+            leaving: Vec::new(),
+            silence: None,
+            was_replaced: false,
+            doubts_map: false,
+            last_contact: Instant::EPOCH,
+            probe_moved_at: None,
+        }
+    }
+
+    /// Takes the result of a try. Returns where the request goes, if its reply asks for another.
+    pub(crate) fn on_answer(&mut self, now: Instant, answer: &Answer<S>) -> Option<Reroute> {
+        let reply = answer.reply().as_ref().ok()?;
+        self.silence = None;
+        self.last_contact = now;
+
+        let Reply::Error(error) = reply else {
+            return None;
+        };
+        self.on_error(now, answer.entry(), error);
+        reroute(now, answer.entry(), error)
+    }
+
+    fn on_error(&mut self, now: Instant, entry: &Entry<S>, error: &ServerError) {
+        if matches!(error.code(), "MOVED" | "CLUSTERDOWN") {
+            self.doubts_map = true;
+        }
+
+        let is_probe = entry.request.role == Role::Other && !entry.is_wanted();
+        if is_probe && error.code() == "MOVED" {
+            self.probe_moved_at = Some(now);
+        }
+    }
+
+    /// Keeps a request until the router takes it to another primary.
+    pub(crate) fn add_leaving(&mut self, answer: Answer<S>, route: Reroute, out: &mut Outbox<S>) {
+        let mut entry = answer.retry_elsewhere();
+        entry.written_untested = false;
+
+        let redirect = match route {
+            Reroute::Follow(redirect) => {
+                entry.redirects += 1;
+                Some(redirect)
+            }
+            Reroute::Pause => {
+                entry.redirects = 0;
+                None
+            }
+        };
+
+        self.leaving.push(Leaving { entry, redirect });
+        out.push_unless_repeated(Output::Redirected);
+    }
+
+    /// Takes out the requests that follow a redirect. With `ends_pauses`, also those that pause.
+    pub(crate) fn take_leaving(&mut self, ends_pauses: bool) -> Vec<Leaving<S>> {
+        self.leaving
+            .extract_if(.., |it| ends_pauses || it.redirect.is_some())
+            .collect()
+    }
+
+    pub(crate) fn give_up_all(&mut self, cause: &Cause, out: &mut Outbox<S>) {
+        for leaving in mem::take(&mut self.leaving) {
+            out.give_up(leaving.entry, cause.clone());
+        }
+    }
+
+    /// Takes the sink out of a request that its caller does not wait for any more.
+    pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
+        self.entries_mut()
+            .filter(|entry| entry.id == id)
+            .find_map(|entry| entry.sink.take())
+    }
+
+    pub(crate) fn entries(&self) -> impl ExactSizeIterator<Item = &Entry<S>> {
+        self.leaving.iter().map(|leaving| &leaving.entry)
+    }
+
+    pub(crate) fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry<S>> {
+        self.leaving.iter_mut().map(|leaving| &mut leaving.entry)
+    }
+}
+
+/// Failovers.
+impl<S> ShardState<S> {
+    /// Measures for how long the primary has been silent, and returns what follows from that.
+    /// `is_waiting` says that the node lacks a connection or a reply.
+    pub(crate) fn check(
+        &mut self,
+        now: Instant,
+        is_waiting: bool,
+        is_replaced: bool,
+        out: &mut Outbox<S>,
+    ) -> ShardCheck {
+        // `CLUSTER FAILOVER` pauses a primary until it hears of its successor, which other members
+        // may do first. Its redirects are then about to come, so the pause does not count.
+        if is_replaced && !self.was_replaced {
+            self.silence = None;
+        }
+        self.was_replaced = is_replaced;
+
+        let mut check = ShardCheck {
+            doubts_map: mem::take(&mut self.doubts_map),
+            is_gone: false,
+        };
+        if !is_waiting && !is_replaced {
+            self.silence = None;
+            return check;
+        }
+
+        let silence = self.silence.get_or_insert(ShardSilence {
+            since: now,
+            reads: 0,
+        });
+        let is_too_long = now.saturating_since(silence.since) >= MAX_SILENCE;
+        if !is_replaced {
+            check.doubts_map |= is_too_long;
+            return check;
+        }
+
+        // On a busy runtime, redirects may arrive long before the task reads them. So time alone
+        // does not show that the primary is gone: the task must also have read several times.
+        let has_task_read = !out.contains(&Output::Read);
+        if !has_task_read {
+            return check;
+        }
+
+        if silence.reads < MAX_SILENT_READS {
+            silence.reads += 1;
+            out.push(Output::Read);
+        } else {
+            check.is_gone = is_too_long;
+        }
+        check
+    }
+
+    /// Returns whether the primary is to be probed because of this release. That ends when a probe
+    /// gets `MOVED`: the map is asked for then, and shows whether this primary is replaced.
+    pub(crate) fn watches(&self, release: &RecentRelease) -> bool {
+        self.probe_moved_at
+            .is_none_or(|moved_at| release.replied_at > moved_at)
+    }
+
+    /// Returns a probe for the key of this release if one is due, and notes it as sent.
+    pub(crate) fn poll_probe(&mut self, now: Instant, release: &Request) -> Option<Request> {
+        if now.saturating_since(self.last_contact) < PROBE_INTERVAL {
+            return None;
+        }
+
+        self.last_contact = now;
+        Some(Request {
+            deadline: now.saturating_add(PROBE_INTERVAL),
+            ..release.to_probe()
+        })
+    }
+}
+
+/// After this long without a reply, the cluster is asked whether it has replaced the primary. If it
+/// has, the primary gets this long again.
+const MAX_SILENCE: Duration = Duration::from_millis(200);
+
+/// How often the task must also have read nothing before a replaced primary is gone: once for each
+/// check in [`MAX_SILENCE`].
+const MAX_SILENT_READS: u8 = 4;
+
+/// How long a server with recent releases may be idle until it is probed. A cluster takes far
+/// longer to replace it.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::redis::rules::testing::{at, entry, outputs};
+    use crate::redis::testing::{delete, set};
+
+    #[test]
+    fn paused_request_leaves_only_when_pauses_end() {
+        let mut shard = ShardState::new();
+        let error = Reply::Error(ServerError::new("TRYAGAIN", ""));
+        let answer = entry(1, set(1, 1_000)).answer(Ok(error));
+        let route = shard.on_answer(at(0), &answer).unwrap();
+        shard.add_leaving(answer, route, &mut Outbox::new());
+
+        assert_eq!(shard.take_leaving(false).len(), 0);
+        assert_eq!(shard.take_leaving(true).len(), 1);
+    }
+
+    #[test]
+    fn map_is_doubted_after_a_silence_until_the_next_reply() {
+        let mut shard = ShardState::new();
+        let out = &mut Outbox::new();
+        for (now, expected) in [(0, false), (199, false), (200, true)] {
+            assert_eq!(shard.check(at(now), true, false, out).doubts_map, expected);
+        }
+
+        shard.on_answer(at(201), &entry(1, set(1, 1)).answer(Ok(Reply::Ok)));
+        assert!(!shard.check(at(202), true, false, out).doubts_map);
+    }
+
+    #[test]
+    fn replaced_primary_is_gone_after_enough_time_and_enough_reads() {
+        for (interval, expected) in [(10, 1_200), (500, 3_000)] {
+            let mut shard = ShardState::new();
+            let out = &mut Outbox::new();
+            shard.check(at(0), true, false, out);
+
+            let gone_at = (1_000..9_000).step_by(interval).find(|now| {
+                outputs(out);
+                shard.check(at(*now), true, true, out).is_gone
+            });
+            assert_eq!(gone_at, Some(expected));
+        }
+    }
+
+    #[test]
+    fn idle_primary_is_probed_until_a_probe_is_redirected() {
+        let mut shard = ShardState::<()>::new();
+        let release = RecentRelease {
+            replied_at: at(0),
+            request: delete(1, 1),
+        };
+        let probe = shard.poll_probe(at(2_000), &release.request).unwrap();
+        assert!(shard.poll_probe(at(3_999), &release.request).is_none());
+        assert!(shard.watches(&release));
+
+        let moved = Reply::Error(ServerError::new("MOVED", "1 a:1"));
+        shard.on_answer(at(4_000), &Entry::probe_for(&probe).answer(Ok(moved)));
+        assert!(!shard.watches(&release));
+    }
+}

@@ -1,0 +1,433 @@
+//! Holds back each reply of a primary until there is evidence that no planned failover loses it.
+//!
+//! A reply *counts* if the reports of all sentinels *cover* it (see [`coverage`]), or if all
+//! *candidates*, the replicas that a sentinel could promote, confirm it. Other replicas are *left
+//! out*. Replicas are asked only while a sentinel is missing or late, by a *check*: a `WAIT` and a
+//! `ROLE` at the end of a batch. A periodic *review* repeats the checks that were not enough.
+//!
+//! The times in this file decide when replicas are asked, and not whether a reply counts.
+
+mod coverage;
+mod held_reply;
+#[cfg(test)]
+mod tests;
+mod wait_timeout;
+
+use std::collections::VecDeque;
+use std::mem;
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock_core::{Instant, Reply};
+
+use self::coverage::ReportCoverage;
+pub(crate) use self::coverage::WaitPermission;
+use self::held_reply::{ExpiredReply, HeldReply};
+use self::wait_timeout::wait_timeout;
+use super::View;
+use super::replicas::{Candidates, Write, WriteKind};
+use crate::redis::rules::pipeline::{Answer, BatchId, Check, Checked, Entry, Liveness, Pipeline};
+use crate::request::RequestId;
+
+/// The replies of a node that lack evidence, and the state of its checks.
+///
+/// Only [`take_counted`](Self::take_counted) returns replies that a caller may get. After it, a
+/// review is planned if and only if a reply is held.
+pub(crate) struct Evidence<S> {
+    /// In the order in which they were read.
+    held: VecDeque<HeldReply<S>>,
+    coverage: ReportCoverage,
+    review_at: Option<Instant>,
+    /// The result of the last check, if it was not enough.
+    failed_check: Option<Checked>,
+    /// When a check was last not enough, or a call has failed for lack of evidence.
+    failed_at: Option<Instant>,
+}
+
+/// The requests of a connection that are a reason for a check.
+#[derive(Clone, Copy)]
+pub(crate) enum CheckScope {
+    /// Those whose replies are held, or have yet to come.
+    All,
+    /// Those whose replies are held and have had no check. The others wait for the next review.
+    Unchecked,
+}
+
+/// What a check has shown that concerns all nodes with the same sentinels.
+pub(crate) struct CheckFindings {
+    /// The replicas that are online, and were left out until they are seen again.
+    pub(crate) seen_again: Vec<Arc<str>>,
+    pub(crate) wait: WaitPermission,
+}
+
+/// The result of a review.
+pub(crate) struct HeldReview<S> {
+    pub(crate) is_sentinel_late: bool,
+    pub(crate) expired: Vec<ExpiredReply<S>>,
+}
+
+/// Which replies count.
+impl<S> Evidence<S> {
+    pub(crate) fn new() -> Self {
+        Self {
+            held: VecDeque::new(),
+            coverage: ReportCoverage::default(),
+            review_at: None,
+            failed_check: None,
+            failed_at: None,
+        }
+    }
+
+    /// Returns whether a reply that was just read has to be held.
+    #[inline]
+    pub(crate) fn must_hold(
+        &self,
+        now: Instant,
+        view: &View,
+        batch: BatchId,
+        answer: &Answer<S>,
+    ) -> bool {
+        // While others are held, a covered reply goes behind them, to keep the order.
+        if self.held.is_empty() && self.coverage.covers(view, now, batch.generation) {
+            return false;
+        }
+
+        // A failure promises nothing that a failover could undo.
+        let has_failed = matches!(answer.reply(), Err(_) | Ok(Reply::Error(_)));
+        !has_failed && answer.entry().is_wanted()
+    }
+
+    /// Holds a reply that was just read.
+    pub(crate) fn hold(&mut self, now: Instant, batch: BatchId, answer: Answer<S>) {
+        self.held.push_back(HeldReply::new(now, batch, answer));
+        self.coverage.on_reply(now);
+    }
+
+    /// Takes out the replies that count, and plans the review of the others.
+    pub(crate) fn take_counted(&mut self, now: Instant, view: &View) -> Vec<HeldReply<S>> {
+        self.coverage.on_view(view);
+
+        let counted = take_if(&mut self.held, |held| {
+            let is_covered = self
+                .coverage
+                .covers(view, held.read_at(), held.generation());
+            is_covered || held.is_confirmed(view)
+        });
+
+        self.plan_review(now, view);
+        counted
+    }
+
+    /// Takes out the reply to a request that its caller does not wait for any more.
+    pub(crate) fn remove(&mut self, id: RequestId) -> Option<HeldReply<S>> {
+        let index = self
+            .entries()
+            .position(|entry| entry.id == id && entry.sink.is_some())?;
+        self.held.remove(index)
+    }
+
+    /// Takes out all replies and forgets their checks, because the node leaves its primary.
+    pub(crate) fn take_all(&mut self) -> VecDeque<HeldReply<S>> {
+        self.coverage.forget_replies();
+        self.review_at = None;
+        self.failed_check = None;
+        self.failed_at = None;
+        mem::take(&mut self.held)
+    }
+
+    /// Returns the requests whose replies are held.
+    #[inline]
+    pub(crate) fn entries(&self) -> impl ExactSizeIterator<Item = &Entry<S>> {
+        self.held.iter().map(HeldReply::entry)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.held.is_empty()
+    }
+
+    /// Returns whether a reply is held that has come on the connection of this generation.
+    pub(crate) fn holds_from(&self, generation: u64) -> bool {
+        self.held.iter().any(|held| held.generation() == generation)
+    }
+
+    /// Returns whether evidence was missing within the last `span`. `checking_since` is when the
+    /// check was written that has no reply yet.
+    pub(crate) fn was_missing(
+        &self,
+        now: Instant,
+        span: Duration,
+        checking_since: Option<Instant>,
+    ) -> bool {
+        let has_failed = self
+            .failed_at
+            .is_some_and(|at| now.saturating_since(at) <= span);
+
+        // The check for a lock with a long timeout may fail only after `span`.
+        let is_check_slow = checking_since.is_some_and(|at| now.saturating_since(at) > span / 2);
+
+        has_failed || is_check_slow
+    }
+}
+
+/// Asking sentinels and replicas.
+impl<S> Evidence<S> {
+    /// Plans a query to the sentinels. See [`ReportCoverage::plan_query`].
+    pub(crate) fn plan_query(
+        &mut self,
+        now: Instant,
+        view: &View,
+        generation: u64,
+        reply_at: Instant,
+    ) -> Option<Instant> {
+        self.coverage.plan_query(now, view, generation, reply_at)
+    }
+
+    /// Returns the check for the next batch of a connection, if it needs one. `waiting` are the
+    /// requests that will join that batch.
+    pub(crate) fn next_check<'a>(
+        &'a self,
+        now: Instant,
+        view: &View,
+        scope: CheckScope,
+        connection: &'a Pipeline<S>,
+        waiting: impl Iterator<Item = &'a Entry<S>>,
+    ) -> Option<Check> {
+        let candidates = view.candidates()?;
+        let generation = connection.generation();
+        let asks_replicas = self.coverage.is_sentinel_late(now, view)
+            && self.coverage.may_ask_replicas(view, generation);
+
+        // A `WAIT` blocks its connection, so the timeouts of several would add up.
+        if !asks_replicas || connection.is_checking() {
+            return None;
+        }
+
+        // An idle connection is given up if its first batch takes long, as it would with a `WAIT`
+        // for a distant replica. So the check follows the reply.
+        if connection.liveness() == Liveness::Untested {
+            return None;
+        }
+
+        // Without a request in the scope, there is no timeout and no check.
+        let held = self.held.iter().filter(|it| it.generation() == generation);
+        let timeout = match scope {
+            CheckScope::All => {
+                let unanswered = connection.entries().chain(waiting);
+                let all = held.map(HeldReply::entry).chain(unanswered);
+                wait_timeout(now, view.reply_time, all)?
+            }
+            CheckScope::Unchecked => {
+                let unchecked = held.filter(|it| !it.has_had_check());
+                wait_timeout(now, view.reply_time, unchecked.map(HeldReply::entry))?
+            }
+        };
+
+        Some(Check {
+            replicas: self.replicas_to_await(candidates),
+            timeout,
+        })
+    }
+
+    /// Returns for how many replicas the next `WAIT` waits.
+    fn replicas_to_await(&self, candidates: &Candidates) -> usize {
+        let Some(failed) = &self.failed_check else {
+            return candidates.needed(RENEWAL);
+        };
+
+        // A wait for a replica that is not online would hold up the renewals behind it. And those
+        // that confirm all count, so that one which is left out does not end the wait too early.
+        let needed_behind = failed
+            .behind
+            .iter()
+            .filter(|name| !candidates.leaves_out(GRANT, name));
+        failed.confirming.len() + needed_behind.count()
+    }
+
+    /// Takes the result of the check at the end of a batch.
+    pub(crate) fn on_checked(
+        &mut self,
+        now: Instant,
+        view: &View,
+        batch: BatchId,
+        mut checked: Checked,
+    ) -> CheckFindings {
+        let mut is_enough = true;
+        for held in self.held.iter_mut().filter(|it| it.is_checked_by(batch)) {
+            held.on_checked(Arc::clone(&checked.confirming));
+            is_enough &= held.has_enough_replicas(view);
+        }
+
+        // A replica that is left out may have ended the `WAIT` before a slower one has confirmed.
+        // The next check waits for both, so it needs no pause.
+        let is_first_failure = !is_enough && self.failed_check.is_none();
+        if is_first_failure && has_counted_left_out_replica(view, &checked) {
+            self.review_at = Some(now);
+        }
+
+        let seen_again = replicas_seen_again(view, &checked);
+        let wait = self
+            .coverage
+            .on_wait(batch.generation, checked.refusal.take());
+        match wait {
+            WaitPermission::Unchanged if is_enough => self.failed_check = None,
+            WaitPermission::Unchanged => self.on_check_failed(now, checked),
+            // Such a check has only tested the permission, and is no sign of a failover.
+            WaitPermission::Refused(_) | WaitPermission::Restored => {}
+        }
+
+        CheckFindings { seen_again, wait }
+    }
+
+    fn on_check_failed(&mut self, now: Instant, checked: Checked) {
+        self.failed_check = Some(checked);
+        if self.failed_at.is_none_or(|last| now > last) {
+            self.failed_at = Some(now);
+        }
+    }
+}
+
+/// Reviews.
+impl<S> Evidence<S> {
+    pub(crate) const fn next_review(&self) -> Option<Instant> {
+        self.review_at
+    }
+
+    /// Plans a review for when a sentinel becomes late, or after an interval if one is already.
+    fn plan_review(&mut self, now: Instant, view: &View) {
+        if self.held.is_empty() {
+            self.review_at = None;
+            return;
+        }
+
+        let at = match self.coverage.reports_due(view) {
+            Some(due) if !self.coverage.is_sentinel_late(now, view) => due,
+            _ => now.saturating_add(self.review_interval(now)),
+        };
+        if self.review_at.is_none_or(|planned| at < planned) {
+            self.review_at = Some(at);
+        }
+    }
+
+    /// Returns how long after `now` the held replies need their next review.
+    fn review_interval(&self, now: Instant) -> Duration {
+        if self.failed_check.is_none() {
+            return REVIEW_INTERVAL;
+        }
+
+        // A missing replica takes seconds to come. Meanwhile callers pile up, and at the usual
+        // interval their checks and queries would overload the sentinels.
+        let awaited = self.entries().filter(|entry| entry.sink.is_some());
+        let Some(deadline) = awaited.map(|entry| entry.request.deadline).min() else {
+            return FAILED_CHECK_INTERVAL;
+        };
+
+        // The review must still come in time to fail the first call before its deadline.
+        let until_expiry = deadline.saturating_since(now).saturating_sub(EXPIRY_MARGIN);
+        until_expiry.clamp(REVIEW_INTERVAL, FAILED_CHECK_INTERVAL)
+    }
+
+    /// Carries out the review if one is due. `current` is the generation of the connection in use.
+    pub(crate) fn review(
+        &mut self,
+        now: Instant,
+        view: &View,
+        current: Option<u64>,
+    ) -> Option<HeldReview<S>> {
+        let due = self.review_at.take_if(|at| now >= *at);
+        if due.is_none() || self.held.is_empty() {
+            return None;
+        }
+
+        let is_sentinel_late = self.coverage.is_sentinel_late(now, view);
+        let expired = if is_sentinel_late {
+            self.take_expired(now, view, current)
+        } else {
+            Vec::new()
+        };
+
+        Some(HeldReview {
+            is_sentinel_late,
+            expired,
+        })
+    }
+
+    /// Fails the replies that replicas have not confirmed, and whose deadline is near. Their calls
+    /// would otherwise end with a timeout, which names no sentinel and no replica.
+    fn take_expired(
+        &mut self,
+        now: Instant,
+        view: &View,
+        current: Option<u64>,
+    ) -> Vec<ExpiredReply<S>> {
+        let expired = take_if(&mut self.held, |held| {
+            let is_deadline_near = held.deadline() <= now.saturating_add(EXPIRY_MARGIN);
+            let needs_replicas = self.coverage.may_ask_replicas(view, held.generation());
+
+            // The first check of a reply may still succeed in time.
+            let can_be_checked = current == Some(held.generation()) && view.candidates().is_some();
+            let awaits_first_check = can_be_checked && !held.has_had_check();
+
+            is_deadline_near && needs_replicas && !awaits_first_check
+        });
+
+        if !expired.is_empty() {
+            self.failed_at = Some(now);
+        }
+        expired.into_iter().map(|held| held.expire(view)).collect()
+    }
+}
+
+/// Returns whether the `WAIT` of a check has counted a replica that need not confirm.
+fn has_counted_left_out_replica(view: &View, checked: &Checked) -> bool {
+    let Some(candidates) = view.candidates() else {
+        return false;
+    };
+    checked
+        .confirming
+        .iter()
+        .any(|name| candidates.leaves_out(GRANT, name))
+}
+
+/// Returns the replicas that a check has found online, and that are left out until they are seen.
+fn replicas_seen_again(view: &View, checked: &Checked) -> Vec<Arc<str>> {
+    let Some(candidates) = view.candidates() else {
+        return Vec::new();
+    };
+
+    let online = checked.confirming.iter().chain(&checked.behind);
+    online
+        .filter(|name| candidates.is_unseen(name))
+        .cloned()
+        .collect()
+}
+
+/// Takes out the items for which `is_taken` is true, and keeps the order of both groups.
+///
+/// Nearly always these are the oldest, so the items behind the last of them are not moved.
+fn take_if<T>(queue: &mut VecDeque<T>, is_taken: impl Fn(&T) -> bool) -> Vec<T> {
+    let Some(last) = queue.iter().rposition(&is_taken) else {
+        return Vec::new();
+    };
+
+    let mut taken: Vec<T> = queue.drain(..=last).collect();
+    let staying: Vec<T> = taken.extract_if(.., |item| !is_taken(item)).collect();
+    for item in staying.into_iter().rev() {
+        queue.push_front(item);
+    }
+    taken
+}
+
+/// Any grant for which the reports of the sentinels are recent enough.
+const GRANT: Write = Write::covered_by_reports(WriteKind::Grant);
+
+/// Any renewal for which the reports of the sentinels are recent enough.
+const RENEWAL: Write = Write::covered_by_reports(WriteKind::Renewal);
+
+/// The time between two reviews while a sentinel is late.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The time between two reviews after a check that was not enough.
+const FAILED_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long before its deadline a reply without evidence is failed.
+const EXPIRY_MARGIN: Duration = REVIEW_INTERVAL.saturating_mul(2);
