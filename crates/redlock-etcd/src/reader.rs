@@ -1,10 +1,11 @@
 //! Reads who holds a lease, for programs that show it.
 
 use std::fmt;
+use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use redlock_driver::{Cause, CauseKind, Fault};
+use redlock_driver::{Cause, CauseKind, Fault, cooperative};
 
 use crate::api::{KeyValue, LeaseTimeToLiveRequest, RangeRequest};
 use crate::cluster::{Cluster, Tries};
@@ -46,6 +47,10 @@ impl KeyReader {
     /// # Errors
     /// Why no member has replied.
     pub async fn read(&self, resource: &str, limit: Duration) -> Result<Option<HeldKey>, Cause> {
+        cooperative(pin!(self.read_key(resource, limit))).await
+    }
+
+    async fn read_key(&self, resource: &str, limit: Duration) -> Result<Option<HeldKey>, Cause> {
         let (range, end) = (
             RangeRequest::of(resource.as_bytes()),
             self.cluster.after(limit),
