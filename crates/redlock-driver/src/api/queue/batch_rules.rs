@@ -13,14 +13,21 @@ use super::in_flight_rules::{Flight, Window};
 use super::script::{ScriptCall, error_as_fault};
 use crate::request::Request;
 
-/// The number of a call's items that a reply is about, and that reply.
-pub(super) type CallReply = (usize, Result<Reply, Fault>);
+/// The id and the payload of an item.
+pub(super) type IdAndPayload = [Vec<u8>; 2];
+
+/// What the caller of one call gets.
+pub(super) struct CallReply {
+    /// How many of the call's first items the reply is about. The others were not sent.
+    pub(super) items: usize,
+    pub(super) reply: Result<Reply, Fault>,
+}
 
 /// A call that is not sent yet.
 pub(super) struct QueueCall {
     pub(super) script: ScriptCall,
-    /// Ids and payloads. A call without items shares its script with no other.
-    pub(super) items: Vec<[Vec<u8>; 2]>,
+    /// A call without items shares its script with no other.
+    pub(super) items: Vec<IdAndPayload>,
     pub(super) begun: Instant,
     pub(super) result: oneshot::Sender<CallReply>,
 }
@@ -30,8 +37,23 @@ pub(super) struct CallBatch {
     pub(super) request: Request,
     pub(super) timeout: Duration,
     pub(super) flight: Flight,
-    /// Each with its number of items.
-    callers: Vec<(usize, oneshot::Sender<CallReply>)>,
+    /// In the order of their items in the request.
+    callers: Vec<BatchCaller>,
+}
+
+/// A caller that waits for the reply to a batch.
+struct BatchCaller {
+    /// How many items it has in the batch.
+    items: usize,
+    result: oneshot::Sender<CallReply>,
+}
+
+/// The room that a batch has reserved so far, in its script and in the window of bytes in flight.
+struct BatchRoom<'a> {
+    window: &'a mut Window,
+    flight: Flight,
+    items: usize,
+    item_bytes: usize,
 }
 
 impl ScriptCall {
@@ -43,65 +65,60 @@ impl ScriptCall {
 }
 
 impl CallBatch {
-    /// Takes the first calls, as far as `window` has room for them. Calls that were dropped are not sent.
+    /// Takes up to `max_calls` of the first calls, as far as they have the same script and `window` has room for them. Calls that were dropped are not sent.
     pub(super) fn take(
         waiting: &mut VecDeque<QueueCall>,
         window: &mut Window,
-        most_calls: usize,
+        max_calls: usize,
     ) -> Option<Self> {
         while waiting.front()?.result.is_canceled() {
             waiting.pop_front();
         }
+
         let first = waiting.front()?;
-        let mut bytes = first.items.first().map_or(0, size);
-        let mut flight = window.take(
-            first.script.request.argument_bytes() + bytes,
-            first.script.timeout,
-        )?;
-        let (script, expected) = (
-            first.script.clone(),
-            waiting.len().min(ScriptCall::MOST_ITEMS),
-        );
-        let (mut arguments, mut callers, mut items) = (
-            Vec::with_capacity(2 * expected + 4),
-            Vec::with_capacity(expected),
-            0,
-        );
-        // The first item has its room already.
-        let mut fits = |item: &&[Vec<u8>; 2]| {
-            items += 1;
-            items == 1 || {
-                bytes += size(item);
-                items <= ScriptCall::MOST_ITEMS
-                    && bytes <= ScriptCall::MOST_BYTES
-                    && window.extend(&mut flight, size(item))
-            }
-        };
+        let mut room = BatchRoom::reserve_script(window, first)?;
+        let script = first.script.clone();
+
+        // Most calls have one item, which is two arguments. The script's own few follow them.
+        let expected_calls = waiting.len().min(ScriptCall::MOST_ITEMS);
+        let mut arguments = Vec::with_capacity(2 * expected_calls + 4);
+        let mut callers = Vec::with_capacity(expected_calls);
+
         while let Some(call) = waiting.pop_front() {
             let is_first = callers.is_empty();
             if !is_first && call.result.is_canceled() {
                 continue;
             }
-            let count = if is_first || call.script.is_same(&script) {
-                call.items.iter().take_while(&mut fits).count()
+
+            let has_same_script = is_first || call.script.is_same(&script);
+            let items = if has_same_script {
+                room.reserve_items(&call.items)
             } else {
                 0
             };
-            if !is_first && count == 0 {
+            if !is_first && items == 0 {
+                // This call begins the next batch.
                 waiting.push_front(call);
                 break;
             }
-            let is_last = count == 0 || count < call.items.len();
-            arguments.extend(call.items.into_iter().take(count).flatten());
-            callers.push((count, call.result));
-            if is_last || callers.len() >= most_calls {
+
+            let goes_alone = call.items.is_empty();
+            let is_full = items < call.items.len();
+            arguments.extend(call.items.into_iter().take(items).flatten());
+            callers.push(BatchCaller {
+                items,
+                result: call.result,
+            });
+
+            if goes_alone || is_full || callers.len() >= max_calls {
                 break;
             }
         }
+
         Some(Self {
             request: script.to_request(arguments),
             timeout: script.timeout,
-            flight,
+            flight: room.flight,
             callers,
         })
     }
@@ -110,26 +127,90 @@ impl CallBatch {
         self.callers.len()
     }
 
-    /// Passes the reply to the callers that have not gone away.
+    /// Passes each caller its part of the reply. A shared script replies one byte for each item.
     pub(super) fn finish(mut self, reply: Result<Reply, Fault>) {
-        let (reply, mut at) = (error_as_fault(reply), 0);
+        let reply = error_as_fault(reply);
+
+        // A lone call may be of any script, so its reply may have any form.
         if self.callers.len() == 1
-            && let Some((count, caller)) = self.callers.pop()
+            && let Some(caller) = self.callers.pop()
         {
-            return drop(caller.send((count, reply)));
+            caller.send(reply);
+            return;
         }
-        let items = self.callers.iter().map(|(count, _)| count).sum::<usize>();
-        for (count, caller) in self.callers {
+
+        let all_items: usize = self.callers.iter().map(|caller| caller.items).sum();
+        let mut start = 0;
+        for caller in self.callers {
+            let end = start + caller.items;
             let part = match &reply {
-                Ok(Reply::Text(bytes)) if bytes.len() == items => {
-                    Ok(Reply::Text(bytes[at..at + count].into()))
+                Ok(Reply::Text(bytes)) if bytes.len() == all_items => {
+                    Ok(Reply::Text(bytes[start..end].into()))
                 }
                 Ok(_) => Err(Fault::Unknown(Cause::new(CauseKind::UnexpectedReply))),
                 Err(fault) => Err(fault.clone()),
             };
-            at += count;
-            let _ = caller.send((count, part));
+
+            caller.send(part);
+            start = end;
         }
+    }
+}
+
+impl BatchCaller {
+    fn send(self, reply: Result<Reply, Fault>) {
+        // The caller may have dropped its future.
+        let _ = self.result.send(CallReply {
+            items: self.items,
+            reply,
+        });
+    }
+}
+
+impl<'a> BatchRoom<'a> {
+    /// Reserves room in the window for the script of `first` together with its first item, so that each batch makes progress. Returns `None` if the call has to wait.
+    fn reserve_script(window: &'a mut Window, first: &QueueCall) -> Option<Self> {
+        let first_item_bytes = first.items.first().map_or(0, size);
+        let bytes = first.script.request.argument_bytes() + first_item_bytes;
+        let flight = window.take(bytes, first.script.timeout)?;
+
+        Some(Self {
+            window,
+            flight,
+            items: 0,
+            item_bytes: 0,
+        })
+    }
+
+    /// Reserves room for as many of the first items as fit, and returns their number.
+    fn reserve_items(&mut self, items: &[IdAndPayload]) -> usize {
+        for (reserved, item) in items.iter().enumerate() {
+            if !self.try_reserve_item(size(item)) {
+                return reserved;
+            }
+        }
+
+        items.len()
+    }
+
+    /// Reserves room for one item. Returns false, and changes nothing, if it does not fit.
+    fn try_reserve_item(&mut self, bytes: usize) -> bool {
+        // The first item has got its room with the script.
+        if self.items > 0 {
+            let fits_script = self.items < ScriptCall::MOST_ITEMS
+                && self.item_bytes + bytes <= ScriptCall::MOST_BYTES;
+            if !fits_script {
+                return false;
+            }
+
+            if !self.window.extend(&mut self.flight, bytes) {
+                return false;
+            }
+        }
+
+        self.items += 1;
+        self.item_bytes += bytes;
+        true
     }
 }
 
@@ -137,10 +218,10 @@ impl CallBatch {
 ///
 /// With two halves, the server runs one script while the callers of the other prepare their next. If it has a processor of its
 /// own, that gives 32 callers 15 % more adds. To measure it, return `calls.max(8)`.
-pub(super) fn share(calls: usize) -> usize {
+pub(super) fn max_calls_per_batch(calls: usize) -> usize {
     calls.div_ceil(2).max(8)
 }
 
-const fn size([id, payload]: &[Vec<u8>; 2]) -> usize {
+const fn size([id, payload]: &IdAndPayload) -> usize {
     id.len() + payload.len()
 }

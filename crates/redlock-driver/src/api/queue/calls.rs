@@ -2,27 +2,27 @@
 //!
 //! One task for each runtime sends them while there are any. So a caller that is not polled holds up no other, and a call
 //! that waits costs neither a task nor a timer.
+//!
+//! A call waits in the *backlog* of its runtime until the [`Window`] of bytes in flight has room. It is then sent in a *batch*: one script for several calls.
 
 use std::any::Any;
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
-use std::time::Duration;
 use std::{fmt, mem};
 
 use futures_channel::oneshot;
+use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt as _, StreamExt as _};
-use redlock_core::{Cause, CauseKind, Fault, Instant, Reply};
+use redlock_core::{Cause, CauseKind, Fault, Instant};
 
-use super::batch_rules::{CallBatch, CallReply, QueueCall, share};
+use super::batch_rules::{CallBatch, CallReply, IdAndPayload, QueueCall, max_calls_per_batch};
 use super::in_flight_rules::{LinkEstimate, Window};
 use super::script::ScriptCall;
+use super::send::{EndedBatch, send_batch};
 use crate::node::Node;
-use crate::request::Request;
-use crate::runtime::{OnDrop, Runtime, fork, lock, timeout};
+use crate::runtime::{OnDrop, Runtime, fork, lock};
 
 /// The calls of one queue that are not sent yet.
 #[derive(Default)]
@@ -30,18 +30,37 @@ pub(super) struct QueueCalls(Mutex<Backlogs>);
 
 #[derive(Default)]
 struct Backlogs {
+    /// One for each task that runs.
     list: Vec<Arc<Backlog>>,
     /// What the last task has learned, for the next one.
     link: LinkEstimate,
     /// The last task had several calls at once.
-    is_crowded: bool,
+    has_several_callers: bool,
 }
 
 /// The calls that wait on one runtime.
 struct Backlog {
+    /// What [`Runtime::here`] returns on that runtime.
     here: Option<Box<dyn Any + Send + Sync>>,
-    /// The calls, and the waker of their task.
-    waiting: Mutex<(VecDeque<QueueCall>, Option<Waker>)>,
+    waiting: Mutex<WaitingCalls>,
+}
+
+struct WaitingCalls {
+    calls: VecDeque<QueueCall>,
+    /// Wakes the task, if it has room for a further call.
+    waker: Option<Waker>,
+}
+
+/// The batches that one task has sent, until their callers have the replies.
+struct SentBatches {
+    window: Window,
+    /// The batches whose callers are not woken yet, although they have a reply or have failed.
+    ended: VecDeque<EndedBatch>,
+    /// How many calls are in flight or in `ended`.
+    open_calls: usize,
+    /// More than one call was open when the last batch was sent.
+    has_several_callers: bool,
+    last_reply_at: Option<Instant>,
 }
 
 impl QueueCalls {
@@ -51,223 +70,240 @@ impl QueueCalls {
         runtime: &R,
         node: &Node,
         script: ScriptCall,
-        items: Vec<[Vec<u8>; 2]>,
+        items: Vec<IdAndPayload>,
     ) -> oneshot::Receiver<CallReply> {
-        let (here, (result, receiver)) = (runtime.here(), oneshot::channel());
+        let here = runtime.here();
+        let (result, receiver) = oneshot::channel();
         let call = QueueCall {
             script,
             items,
             begun: runtime.now(),
             result,
         };
+
         let mut all = lock(&self.0);
-        if let Some(backlog) = all
-            .list
-            .iter()
-            .find(|backlog| is_same(backlog.here.as_deref(), here.as_ref()))
-        {
-            let mut waiting = lock(&backlog.waiting);
-            waiting.0.push_back(call);
-            let waker = waiting.1.take();
-            drop(waiting);
+        if let Some(backlog) = all.list.iter().find(|other| other.is_on(here.as_ref())) {
+            let waker = backlog.push(call);
             drop(all);
-            waker.into_iter().for_each(Waker::wake);
-            return receiver;
+
+            if let Some(waker) = waker {
+                waker.wake();
+            }
+        } else {
+            let backlog = Arc::new(Backlog::new(here, call));
+            all.list.push(Arc::clone(&backlog));
+            drop(all);
+
+            self.spawn_task(backlog, runtime, node.clone());
         }
-        let waiting = Mutex::new(([call].into(), None));
-        let backlog = Arc::new(Backlog {
-            here: here.map(|here| Box::new(here) as _),
-            waiting,
-        });
-        all.list.push(Arc::clone(&backlog));
-        drop(all);
-        // A runtime that stops drops the task, and with it the calls.
-        let (calls, own) = (Arc::clone(self), Arc::clone(&backlog));
-        let remove = OnDrop::new(move || {
-            lock(&calls.0)
-                .list
-                .retain(|other| !Arc::ptr_eq(other, &own));
-        });
-        let (calls, clock, node) = (Arc::clone(self), runtime.clone(), node.clone());
-        let _ = fork::spawn(runtime, async move {
-            calls.send_all(&backlog, &clock, &node).await;
-            drop(remove);
-        });
+
         receiver
     }
 
+    /// Spawns the task that sends the calls of a new backlog.
+    fn spawn_task(self: &Arc<Self>, backlog: Arc<Backlog>, runtime: &impl Runtime, node: Node) {
+        // A runtime that stops drops the task. Removing the backlog then cancels its calls.
+        let remove_backlog = {
+            let calls = Arc::clone(self);
+            let backlog = Arc::clone(&backlog);
+            OnDrop::new(move || lock(&calls.0).remove(&backlog))
+        };
+
+        let calls = Arc::clone(self);
+        let task_runtime = runtime.clone();
+        let _ = fork::spawn(runtime, async move {
+            calls.send_all(&backlog, &task_runtime, &node).await;
+            drop(remove_backlog);
+        });
+    }
+
+    /// Sends the calls of a backlog and delivers their replies, until none is left.
     async fn send_all(&self, backlog: &Arc<Backlog>, runtime: &impl Runtime, node: &Node) {
-        let Backlogs {
-            link,
-            mut is_crowded,
-            ..
-        } = *lock(&self.0);
-        let (mut window, mut in_flight, mut replied_at) =
-            (Window::new(link), FuturesUnordered::new(), None);
-        // `calls` counts those in `in_flight` and in `ended`.
-        let (mut ended, mut calls, mut has_yielded) = (VecDeque::new(), 0, false);
+        let mut in_flight = FuturesUnordered::new();
+        let mut sent = SentBatches::new(&lock(&self.0));
+        // The last poll has ended by letting the callers run.
+        let mut has_yielded = false;
+
         poll_fn(|cx| {
-            let mut waiting = lock(&backlog.waiting);
             // Among several callers, the others run first: they may have more to add. A lone call is sent at once.
-            has_yielded = !has_yielded && (is_crowded || calls > 0) && !waiting.0.is_empty();
-            if has_yielded {
+            let mut waiting = lock(&backlog.waiting);
+            let batch_may_grow = sent.expects_more_calls() && !waiting.calls.is_empty();
+            if batch_may_grow && !has_yielded {
                 drop(waiting);
+                has_yielded = true;
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            let share = share(calls + waiting.0.len());
-            while let Some(batch) = CallBatch::take(&mut waiting.0, &mut window, share) {
-                calls += batch.calls();
-                is_crowded = calls > 1;
-                in_flight.push(send(batch, runtime, node));
+
+            let max_calls = max_calls_per_batch(sent.open_calls + waiting.calls.len());
+            while let Some(batch) = sent.take_batch(&mut waiting.calls, max_calls) {
+                in_flight.push(send_batch(batch, runtime, node));
             }
-            // If calls wait, the next one that ends wakes the task.
-            let is_full = !waiting.0.is_empty();
-            waiting.1 = (!is_full).then(|| cx.waker().clone());
+
+            // If the window is full, a new call need not wake the task. The next reply does.
+            let is_full = !waiting.calls.is_empty();
+            waiting.waker = if is_full {
+                None
+            } else {
+                Some(cx.waker().clone())
+            };
             drop(waiting);
-            while let Poll::Ready(Some((batch, sent_at, reply))) = in_flight.poll_next_unpin(cx) {
-                let now = runtime.now();
-                let took = now.saturating_since(sent_at);
-                match reply.as_ref().map_err(Fault::cause) {
-                    Ok(_) => {
-                        window.link.on_reply(batch.flight, took);
-                        replied_at = Some(now);
-                    }
-                    // Slow failures, one window after the other, would keep the last call waiting for many timeouts.
-                    Err(cause)
-                        if cause.kind() == CauseKind::Timeout || took >= batch.timeout / 4 =>
-                    {
-                        window.link = LinkEstimate::default();
-                        if replied_at <= Some(sent_at) {
-                            backlog.fail_late(now, cause);
-                        }
-                    }
-                    Err(_) => {}
-                }
-                window.free(batch.flight);
-                ended.push_back((batch, reply));
+
+            while let Poll::Ready(Some(ended)) = in_flight.poll_next_unpin(cx) {
+                sent.on_ended(ended, backlog, runtime.now());
             }
+
             // What the first callers add next is sent before the others are woken.
-            let before = calls;
-            while before - calls < share / 2
-                && let Some((batch, reply)) = ended.pop_front()
-            {
-                calls -= batch.calls();
-                batch.finish(reply);
-            }
-            has_yielded = calls < before && (is_crowded || is_full || !ended.is_empty());
+            let woken_callers = sent.deliver_replies(max_calls / 2);
+            let has_more_to_do = sent.has_several_callers || is_full || !sent.ended.is_empty();
+            has_yielded = woken_callers > 0 && has_more_to_do;
             if has_yielded {
                 cx.waker().wake_by_ref();
-            } else if calls == 0 && self.remove_if_empty(backlog, window.link, is_crowded) {
-                return Poll::Ready(());
+                return Poll::Pending;
             }
-            Poll::Pending
+
+            if sent.open_calls > 0 {
+                return Poll::Pending;
+            }
+            self.try_end_task(backlog, &sent)
         })
         .await;
     }
 
-    /// Returns false if a call has come meanwhile.
-    fn remove_if_empty(
-        &self,
-        backlog: &Arc<Backlog>,
-        link: LinkEstimate,
-        is_crowded: bool,
-    ) -> bool {
+    /// Stores what the task has learned, and removes its backlog. Returns `Pending` if a call has come meanwhile, which has woken the task.
+    fn try_end_task(&self, backlog: &Arc<Backlog>, sent: &SentBatches) -> Poll<()> {
         let mut all = lock(&self.0);
-        let is_empty = lock(&backlog.waiting).0.is_empty();
-        all.list
-            .retain(|other| !is_empty || !Arc::ptr_eq(other, backlog));
-        (all.link, all.is_crowded) = (link, is_crowded);
-        is_empty
+        all.link = sent.window.link();
+        all.has_several_callers = sent.has_several_callers;
+
+        if !lock(&backlog.waiting).calls.is_empty() {
+            return Poll::Pending;
+        }
+
+        all.remove(backlog);
+        Poll::Ready(())
+    }
+}
+
+impl Backlogs {
+    fn remove(&mut self, backlog: &Arc<Backlog>) {
+        self.list.retain(|other| !Arc::ptr_eq(other, backlog));
+    }
+}
+
+impl SentBatches {
+    /// Begins with what the last task has learned.
+    const fn new(backlogs: &Backlogs) -> Self {
+        Self {
+            window: Window::new(backlogs.link),
+            ended: VecDeque::new(),
+            open_calls: 0,
+            has_several_callers: backlogs.has_several_callers,
+            last_reply_at: None,
+        }
+    }
+
+    const fn expects_more_calls(&self) -> bool {
+        self.has_several_callers || self.open_calls > 0
+    }
+
+    /// Takes the next batch for which the window has room, and counts it as sent.
+    fn take_batch(
+        &mut self,
+        waiting: &mut VecDeque<QueueCall>,
+        max_calls: usize,
+    ) -> Option<CallBatch> {
+        let batch = CallBatch::take(waiting, &mut self.window, max_calls)?;
+
+        self.open_calls += batch.calls();
+        self.has_several_callers = self.open_calls > 1;
+        Some(batch)
+    }
+
+    /// Adapts the window to the result of a batch, frees its room, and keeps it for delivery.
+    fn on_ended(&mut self, ended: EndedBatch, backlog: &Backlog, now: Instant) {
+        let took = now.saturating_since(ended.sent_at);
+        let was_slow = took >= ended.batch.timeout / 4;
+
+        match ended.reply.as_ref().map_err(Fault::cause) {
+            Ok(_) => {
+                self.window.on_reply(ended.batch.flight, took);
+                self.last_reply_at = Some(now);
+            }
+            Err(cause) if was_slow || cause.kind() == CauseKind::Timeout => {
+                self.window.reset_link();
+
+                // Slow failures, one window after the other, would keep the last call waiting for many timeouts.
+                let has_replied_since = self.last_reply_at.is_some_and(|at| at > ended.sent_at);
+                if !has_replied_since {
+                    backlog.fail_late(now, cause);
+                }
+            }
+            // A quick failure says nothing about the speed of the link.
+            Err(_) => {}
+        }
+
+        self.window.free(ended.batch.flight);
+        self.ended.push_back(ended);
+    }
+
+    /// Delivers the replies of whole batches until `enough` callers are woken, and returns how many are.
+    fn deliver_replies(&mut self, enough: usize) -> usize {
+        let mut woken = 0;
+        while woken < enough
+            && let Some(ended) = self.ended.pop_front()
+        {
+            woken += ended.batch.calls();
+            ended.batch.finish(ended.reply);
+        }
+
+        self.open_calls -= woken;
+        woken
     }
 }
 
 impl Backlog {
+    fn new(here: Option<impl Any + Send + Sync>, first: QueueCall) -> Self {
+        Self {
+            here: here.map(|here| Box::new(here) as _),
+            waiting: Mutex::new(WaitingCalls {
+                calls: [first].into(),
+                waker: None,
+            }),
+        }
+    }
+
+    /// Returns whether this is the backlog of the runtime that `here` identifies.
+    fn is_on<T: Eq + 'static>(&self, here: Option<&T>) -> bool {
+        let own = self.here.as_deref();
+        own.and_then(<dyn Any + Send + Sync>::downcast_ref) == here
+    }
+
+    /// Adds a call, and returns the waker of the task, which must be woken under no lock.
+    fn push(&self, call: QueueCall) -> Option<Waker> {
+        let mut waiting = lock(&self.waiting);
+        waiting.calls.push_back(call);
+        waiting.waker.take()
+    }
+
     /// Fails the calls that have waited for their timeout, because the server has stopped replying.
     fn fail_late(&self, now: Instant, cause: &Cause) {
-        let late = {
-            let waiting = &mut lock(&self.waiting).0;
-            let count = waiting
-                .iter()
-                .take_while(|call| now.saturating_since(call.begun) >= call.script.timeout)
-                .count();
-            let young = waiting.split_off(count);
-            mem::replace(waiting, young)
-        };
-        // A caller may have gone away.
-        late.into_iter().for_each(|call| {
-            _ = call
-                .result
-                .send((call.items.len(), Err(Fault::NotExecuted(cause.clone()))));
-        });
-    }
-}
+        let is_late = |call: &&QueueCall| now.saturating_since(call.begun) >= call.script.timeout;
 
-/// Sends a batch, and returns it with the time of that and its reply. It goes on if its callers go away, because its bytes
-/// are on the link until then.
-async fn send(
-    mut batch: CallBatch,
-    runtime: &impl Runtime,
-    node: &Node,
-) -> (CallBatch, Instant, Result<Reply, Fault>) {
-    let sent_at = runtime.now();
-    let reply = ask(runtime, node, &mut batch.request, batch.timeout).await;
-    let key = &batch.request.key;
-    let reply = reply.map_err(|fault| match fault {
-        Fault::NotExecuted(cause) => Fault::NotExecuted(node.explain_timeout(Some(key), cause)),
-        Fault::Unknown(cause) => Fault::Unknown(node.explain_timeout(Some(key), cause)),
-    });
-    (batch, sent_at, reply)
-}
+        let mut waiting = lock(&self.waiting);
+        let late_count = waiting.calls.iter().take_while(is_late).count();
+        let in_time = waiting.calls.split_off(late_count);
+        let late = mem::replace(&mut waiting.calls, in_time);
+        drop(waiting);
 
-/// Returns the reply to a request, or fails when the process has run for `limit`.
-///
-/// A program that begins 100,000 calls at once is busy with that for longer than a timeout, while the task of the node
-/// does not run. So the limit is waited for in four steps, and a step whose timer fires late uses up half of the limit at
-/// most.
-async fn ask(
-    runtime: &impl Runtime,
-    node: &Node,
-    request: &mut Request,
-    limit: Duration,
-) -> Result<Reply, Fault> {
-    let (mut left, mut now) = (limit, runtime.now());
-    let mut count_time = |left: &mut Duration| {
-        let before = mem::replace(&mut now, runtime.now());
-        *left = left.saturating_sub(now.saturating_since(before).min(limit / 2));
-    };
-    loop {
-        request.deadline = runtime.now().saturating_add(left);
-        let mut reply = pin!(node.send_and_wait(request));
-        let result = loop {
-            let tick = runtime.now().saturating_add(left.min(limit / 4));
-            let result = timeout::timeout_at(runtime, tick, &mut reply).await;
-            count_time(&mut left);
-            match result {
-                Some(result) => break result,
-                None if left.is_zero() => {
-                    node.handle_timeout();
-                    return reply
-                        .now_or_never()
-                        .unwrap_or(Err(Fault::Unknown(Cause::new(CauseKind::Timeout))));
-                }
-                None => {}
-            }
-        };
-        // The node's deadline also counts time in which the process did not run, and claims may have filled its room. In
-        // both cases the call was not sent, so it is offered again.
-        let may_repeat = matches!(&result, Err(Fault::NotExecuted(cause))
-            if matches!(cause.kind(), CauseKind::Timeout | CauseKind::Overloaded));
-        if !may_repeat || left <= PAUSE {
-            return result;
+        for call in late {
+            // The caller may have dropped its future.
+            let _ = call.result.send(CallReply {
+                items: call.items.len(),
+                reply: Err(Fault::NotExecuted(cause.clone())),
+            });
         }
-        timeout::sleep(runtime, PAUSE).await;
-        count_time(&mut left);
     }
-}
-
-fn is_same<T: Eq + 'static>(known: Option<&(dyn Any + Send + Sync)>, here: Option<&T>) -> bool {
-    known.and_then(<dyn Any + Send + Sync>::downcast_ref) == here
 }
 
 impl fmt::Debug for QueueCalls {
@@ -275,6 +311,3 @@ impl fmt::Debug for QueueCalls {
         f.debug_struct("Calls").finish_non_exhaustive()
     }
 }
-
-/// The pause before a call is offered again to a node that has not sent it.
-const PAUSE: Duration = Duration::from_millis(10);

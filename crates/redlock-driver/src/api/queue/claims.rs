@@ -74,17 +74,15 @@ pub(super) struct ClaimSender<S> {
 }
 
 impl<S: ClaimScripts> ClaimSender<S> {
+    /// Returns the script that stands for a command of the lease. `None` if there is nothing to send.
     fn call_for(&self, request: &Request) -> Option<(ClaimCall, S::Pending)> {
-        let proposal = request
-            .details
-            .as_ref()
-            .and_then(|details| details.extras.proposal);
         match request.role {
-            Role::Acquire => Some(self.scripts.claim(
-                request.token?,
-                request.ttl?,
-                proposal.unwrap_or(0),
-            )),
+            Role::Acquire => {
+                let details = request.details.as_ref();
+                let proposal = details.and_then(|details| details.extras.proposal);
+                let proposal = proposal.unwrap_or(0);
+                Some(self.scripts.claim(request.token?, request.ttl?, proposal))
+            }
             Role::Extend => Some(self.scripts.prolong()),
             Role::Release => self.scripts.end(request.token?),
             Role::Other => None,
@@ -93,46 +91,39 @@ impl<S: ClaimScripts> ClaimSender<S> {
 }
 
 impl<S: ClaimScripts> SendAsScript for ClaimSender<S> {
+    /// Sends the script for `request`. Gives the request back if no runtime runs on this thread.
     fn send(
         &self,
         now: Instant,
         request: Request,
         lease: Arc<dyn ReplySink>,
     ) -> Result<RequestId, Box<Request>> {
-        let Some((
-            ClaimCall {
-                request: script,
-                kind,
-                options,
-            },
-            pending,
-        )) = self.call_for(&request)
-        else {
-            // A request that has its reply is never cancelled, so it needs no id.
+        let Some((call, pending)) = self.call_for(&request) else {
+            // The lease reads 0 as "the key does not have this token".
             lease.on_reply(now, request.id, Ok(Reply::Int(0)));
+            // A request that has its reply is never cancelled, so it needs no id.
             return Ok(RequestId::default());
         };
-        let (scripts, counters) = (Arc::clone(&self.scripts), Arc::clone(&self.counters));
+
         let sink = Arc::new(ClaimSink {
-            scripts,
-            counters,
-            kind,
+            scripts: Arc::clone(&self.scripts),
+            counters: Arc::clone(&self.counters),
+            kind: call.kind,
             lease,
             pending: Mutex::new(Some(pending)),
         });
-        self.node
-            .send(
-                now,
-                script.in_place_of(&request),
-                Arc::clone(&sink) as _,
-                options,
-            )
-            .map_err(|_| {
-                if let Some(pending) = sink.take_pending() {
-                    self.scripts.on_unsent(pending);
-                }
-                request.into()
-            })
+        let script = call.request.in_place_of(&request);
+        let sent = self
+            .node
+            .send(now, script, Arc::clone(&sink) as _, call.options);
+        if let Ok(id) = sent {
+            return Ok(id);
+        }
+
+        if let Some(pending) = sink.take_pending() {
+            self.scripts.on_unsent(pending);
+        }
+        Err(request.into())
     }
 
     fn cancel(&self, request: RequestId) {
@@ -156,6 +147,7 @@ impl<S: ClaimScripts> ClaimSink<S> {
 }
 
 impl<S: ClaimScripts> ReplySink for ClaimSink<S> {
+    /// Passes the converted reply to the lease, and returns [`WAKE_FACTOR`] if that has woken a worker, and otherwise 0.
     fn on_reply(
         self: Arc<Self>,
         now: Instant,
@@ -165,10 +157,15 @@ impl<S: ClaimScripts> ReplySink for ClaimSink<S> {
         let Some(pending) = self.take_pending() else {
             return 0;
         };
+
         // Failures are counted by the lease, which also sees the calls that never get a reply.
-        let reply = error_as_fault(reply).inspect(|reply| self.counters.count(self.kind, reply));
-        WAKE_FACTOR
-            * Arc::clone(&self.lease).on_reply(now, id, self.scripts.on_reply(pending, reply))
+        let reply = error_as_fault(reply);
+        if let Ok(reply) = &reply {
+            self.counters.count(self.kind, reply);
+        }
+
+        let converted = self.scripts.on_reply(pending, reply);
+        WAKE_FACTOR * Arc::clone(&self.lease).on_reply(now, id, converted)
     }
 }
 

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 /// Counts what is in flight on one runtime.
 pub(super) struct Window {
-    pub(super) link: LinkEstimate,
+    link: LinkEstimate,
     bytes: usize,
+    /// The server's time for what is in flight, where one item counts as 1.
     work: usize,
 }
 
@@ -48,7 +49,7 @@ impl Window {
 
     /// Takes room for a script with this many bytes of arguments. Returns `None` if it has to wait.
     pub(super) fn take(&mut self, bytes: usize, timeout: Duration) -> Option<Flight> {
-        let size = self.link.size.max(smallest(timeout));
+        let size = self.link.size.max(initial_window(timeout));
         let mut flight = Flight {
             bytes: 0,
             work: 0,
@@ -56,76 +57,115 @@ impl Window {
             size,
             timeout,
         };
-        self.reserve(&mut flight, bytes + SCRIPT_BYTES, SCRIPT_WORK)
-            .then_some(flight)
+
+        let is_reserved = self.try_reserve(&mut flight, bytes + SCRIPT_BYTES, SCRIPT_WORK);
+        is_reserved.then_some(flight)
     }
 
     /// Takes room for one more item in the last script. Returns false if it has to wait.
     pub(super) fn extend(&mut self, flight: &mut Flight, bytes: usize) -> bool {
-        self.reserve(flight, bytes + ITEM_BYTES, 1)
+        self.try_reserve(flight, bytes + ITEM_BYTES, 1)
     }
 
     /// Frees the room of a script that has ended.
     pub(super) const fn free(&mut self, flight: Flight) {
-        (self.bytes, self.work) = (self.bytes - flight.bytes, self.work - flight.work);
+        self.bytes -= flight.bytes;
+        self.work -= flight.work;
     }
 
-    fn reserve(&mut self, flight: &mut Flight, bytes: usize, work: usize) -> bool {
-        let fits =
-            self.bytes < flight.size && self.bytes + bytes <= self.link.limit.max(flight.size);
-        let has_room = self.bytes == 0 || (fits && self.work + work <= MOST_WORK);
-        if has_room {
-            (self.bytes, self.work) = (self.bytes + bytes, self.work + work);
-            (flight.bytes, flight.work) = (flight.bytes + bytes, flight.work + work);
+    /// Learns from a script whose reply has come after `took`.
+    pub(super) fn on_reply(&mut self, flight: Flight, took: Duration) {
+        self.link.on_reply(flight, took);
+    }
+
+    /// Forgets what replies have shown, so that the window begins small again.
+    pub(super) fn reset_link(&mut self) {
+        self.link = LinkEstimate::default();
+    }
+
+    pub(super) const fn link(&self) -> LinkEstimate {
+        self.link
+    }
+
+    fn try_reserve(&mut self, flight: &mut Flight, bytes: usize, work: usize) -> bool {
+        if !self.has_room(flight.size, bytes, work) {
+            return false;
         }
-        has_room
+
+        self.bytes += bytes;
+        self.work += work;
+        flight.bytes += bytes;
+        flight.work += work;
+        true
+    }
+
+    fn has_room(&self, size: usize, bytes: usize, work: usize) -> bool {
+        // A call that is larger than the window goes alone.
+        if self.bytes == 0 {
+            return true;
+        }
+
+        let begins_in_window = self.bytes < size;
+        let ends_within_limit = self.bytes + bytes <= self.link.limit.max(size);
+        let server_has_time = self.work + work <= MAX_WORK;
+        begins_in_window && ends_within_limit && server_has_time
     }
 }
 
 impl LinkEstimate {
-    /// Learns from a script whose reply has come after `took`.
-    pub(super) fn on_reply(&mut self, flight: Flight, took: Duration) {
-        let (carried, timeout) = (flight.ahead + flight.bytes, flight.timeout);
+    /// Grows the window if a reply has come within the target time, and shrinks it otherwise.
+    fn on_reply(&mut self, flight: Flight, took: Duration) {
+        let carried = flight.ahead + flight.bytes;
         let round_trip = self.round_trip.map_or(took, |known| known.min(took));
-        let target = round_trip
-            + round_trip
-                .max(timeout / 16)
-                .min(timeout.saturating_sub(round_trip) / 4);
-        let within = |time: Duration, bytes: usize| {
-            (bytes as f64 * time.div_duration_f64(took).min(1e3)) as usize
-        };
+        let target = target_time(round_trip, flight.timeout);
+
         if took <= target {
             // A traffic shaper lets a short burst pass at full speed, so the window doubles at most.
-            self.size = self
-                .size
-                .max(within(target, carried).min(2 * carried))
-                .min(LARGEST);
-            self.limit = self
-                .limit
-                .max(within(timeout / 4 * 3, carried) + SMALLEST / 2);
+            let size = extrapolate(carried, took, target).min(2 * carried);
+            self.size = self.size.max(size).min(MAX_WINDOW);
+
+            // An item that reaches beyond the window must still arrive well before its timeout.
+            let limit = extrapolate(carried, took, flight.timeout / 4 * 3) + MIN_WINDOW / 2;
+            self.limit = self.limit.max(limit);
         } else {
-            self.size = self.size.min(within(target, flight.size));
+            self.size = self.size.min(extrapolate(flight.size, took, target));
             self.limit = 0;
         }
-        // If the least that can be in flight is late, the cause is a slow disk, replica or client, which a small window does not cure.
-        let is_least =
-            carried <= smallest(timeout) || (flight.ahead == 0 && flight.work == SCRIPT_WORK);
+
+        // If the least that can be in flight is late, the cause is a slow disk, replica or client, which a small window does not cure. So its time becomes the round trip.
+        let is_lone_item = flight.ahead == 0 && flight.work == SCRIPT_WORK;
+        let is_least = is_lone_item || carried <= initial_window(flight.timeout);
         self.round_trip = Some(if is_least { took } else { round_trip });
     }
 }
 
+/// Returns how long a reply should take: the round trip, and some time in buffers.
+fn target_time(round_trip: Duration, timeout: Duration) -> Duration {
+    let in_buffers = round_trip.max(timeout / 16);
+    let max_in_buffers = timeout.saturating_sub(round_trip) / 4;
+
+    round_trip + in_buffers.min(max_in_buffers)
+}
+
+/// Returns how many bytes a link carries in `time`, if it has carried `bytes` in `took`.
+fn extrapolate(bytes: usize, took: Duration, time: Duration) -> usize {
+    // The factor has a bound because `took` may be zero.
+    let factor = time.div_duration_f64(took).min(1e3);
+    (bytes as f64 * factor) as usize
+}
+
 /// Returns the window for a link that has shown nothing. At 8 kB/s it takes half of the timeout.
-fn smallest(timeout: Duration) -> usize {
+fn initial_window(timeout: Duration) -> usize {
     usize::try_from(timeout.as_millis() * 4)
-        .unwrap_or(LARGEST)
-        .clamp(SMALLEST, LARGEST / 64)
+        .unwrap_or(MAX_WINDOW)
+        .clamp(MIN_WINDOW, MAX_WINDOW / 64)
 }
 
 /// Enough for 7 small calls, or for one script with 60 small items.
-const SMALLEST: usize = 2 * 1_024;
+const MIN_WINDOW: usize = 2 * 1_024;
 
 /// Enough for 1 Gbit/s with a round trip of 30 ms.
-const LARGEST: usize = 4 * 1_024 * 1_024;
+const MAX_WINDOW: usize = 4 * 1_024 * 1_024;
 
 /// Estimates of what is sent besides the arguments: the digest and the keys of a script, and the lengths of an item.
 const SCRIPT_BYTES: usize = 256;
@@ -135,7 +175,7 @@ const ITEM_BYTES: usize = 16;
 const SCRIPT_WORK: usize = 8;
 
 /// A server runs 1,024 scripts in about 20 ms. A node takes twice as many.
-const MOST_WORK: usize = 1_024 * SCRIPT_WORK;
+const MAX_WORK: usize = 1_024 * SCRIPT_WORK;
 
 #[cfg(test)]
 mod tests {
@@ -194,8 +234,10 @@ mod tests {
             let mut window = Window::new(LinkEstimate::default());
             let before = [(); 20].map(|()| round(&mut window, 1_000, rate, 0).1);
             let after = [(); 20].map(|()| round(&mut window, 1_000, rate / 10, 0).1);
+            assert!(before[19] >= 30, "{before:?}");
+            assert!(after[0] < 600, "{after:?}");
             assert!(
-                before[19] >= 30 && after[0] < 600 && after[1..].iter().all(|took| *took < 250),
+                after[1..].iter().all(|took| *took < 250),
                 "{before:?} {after:?}"
             );
         }
@@ -203,9 +245,9 @@ mod tests {
 
     #[test]
     fn largest_call_goes_alone_and_small_ones_are_counted() {
-        for (bytes, expected) in [(2 * LARGEST, 1), (0, 1_024)] {
+        for (bytes, expected) in [(2 * MAX_WINDOW, 1), (0, 1_024)] {
             let mut window = Window::new(LinkEstimate {
-                size: LARGEST,
+                size: MAX_WINDOW,
                 ..LinkEstimate::default()
             });
             assert_eq!(

@@ -8,12 +8,14 @@ mod calls;
 mod claims;
 mod in_flight_rules;
 mod script;
+mod send;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Config, ConfigError, Error, Fault, Reply};
 
+use self::batch_rules::CallReply;
 use self::calls::QueueCalls;
 use self::claims::ClaimSender;
 pub use self::claims::{ClaimCall, ClaimScripts};
@@ -30,14 +32,18 @@ impl<R: Runtime> Manager<R> {
     #[doc(hidden)]
     #[must_use]
     pub fn script_runner(&self) -> Option<ScriptRunner<R>> {
-        let node = self
-            .nodes()
-            .first()
-            .filter(|node| self.nodes().len() == 1 && node.abilities().supports_queues)?;
+        let [node] = &self.nodes()[..] else {
+            return None;
+        };
+        if !node.abilities().supports_queues {
+            return None;
+        }
+
         let own = self
             .dependent(node.build_sibling(), Config::default())
             .ok()?;
         let node = own.nodes().first()?.clone();
+
         Some(ScriptRunner {
             parent: self.clone(),
             own,
@@ -81,13 +87,16 @@ impl<R: Runtime> ScriptRunner<R> {
         if config.replicas() != self.parent.config().replicas() {
             return Err(ConfigError::PerManager { field: "replicas" });
         }
-        let node =
-            self.node
-                .build_for_claims(self.runtime(), self.claim_sender(scripts), &config)?;
+
+        let sender = self.claim_sender(scripts);
+        let node = self
+            .node
+            .build_for_claims(self.runtime(), sender, &config)?;
         let manager = self.parent.dependent(node, config)?;
         if let Some(owner) = owner {
             owner.add_dependent(&manager);
         }
+
         Ok(manager)
     }
 
@@ -116,10 +125,9 @@ impl<R: Runtime> ScriptRunner<R> {
         future: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         self.own.check_process().ok()?;
-        fork::spawn_until_dropped(self.runtime(), future)
-            .ok()?
-            .await
-            .ok()
+
+        let task = fork::spawn_until_dropped(self.runtime(), future).ok()?;
+        task.await.ok()
     }
 
     /// Runs a script once, when there is room for it. It has `timeout` from then on, and fails sooner if the calls before it
@@ -131,12 +139,9 @@ impl<R: Runtime> ScriptRunner<R> {
         arguments: &[&[u8]],
         timeout: Duration,
     ) -> Option<Result<Reply, Fault>> {
-        self.call_with_items(
-            &ScriptCall::new(script, keys, arguments, timeout),
-            Vec::new(),
-        )
-        .await
-        .map(|(_, reply)| reply)
+        let call = ScriptCall::new(script, keys, arguments, timeout);
+        let (_, reply) = self.call_with_items(&call, Vec::new()).await?;
+        Some(reply)
     }
 
     /// Does the same for a script that takes pairs of an id and a payload before its arguments, and replies with a byte for each.
@@ -149,25 +154,26 @@ impl<R: Runtime> ScriptRunner<R> {
         items: Vec<[Vec<u8>; 2]>,
     ) -> Option<(usize, Result<Reply, Fault>)> {
         self.own.check_process().ok()?;
+
         // After `close`, a connection refuses the request. A server in memory has no connection, so this check does.
         if self.own.is_closed() {
-            return Some((
-                items.len(),
-                Err(Fault::NotExecuted(Cause::new(CauseKind::Closed))),
-            ));
+            let closed = Fault::NotExecuted(Cause::new(CauseKind::Closed));
+            return Some((items.len(), Err(closed)));
         }
-        let (count, reply) = self
+
+        let receiver = self
             .calls
-            .add(self.runtime(), &self.node, call.clone(), items)
-            .await
-            .ok()?;
+            .add(self.runtime(), &self.node, call.clone(), items);
+        let CallReply { items, reply } = receiver.await.ok()?;
+
         let counters = &self.parent.counters().queues;
         match &reply {
             Ok(reply) => counters.count(call.kind, reply),
             Err(fault) if fault.cause().kind() == CauseKind::Closed => {}
             Err(_) => counters.count_error(),
         }
-        Some((count, reply))
+
+        Some((items, reply))
     }
 
     /// Prepares an idle worker to wait for a change of this key. Closing the manager waits until it has left the line.

@@ -60,6 +60,7 @@ impl LuaScript {
     ) -> Reply {
         let request = Request::script(&self.0, &[key], arguments, now, SendOptions::default());
         let (command, extras) = request.to_command();
+
         node.execute_script(
             now,
             key,
@@ -93,6 +94,7 @@ impl ScriptCall {
             ..SendOptions::default()
         };
         let request = Request::script(&script.0, keys, arguments, Instant::EPOCH, options).into();
+
         Self {
             request,
             kind: script.kind(),
@@ -108,19 +110,19 @@ impl ScriptCall {
     /// Returns the request, with `first` before the arguments of the call.
     pub(super) fn to_request(&self, mut first: Vec<Vec<u8>>) -> Request {
         let mut request = Request::clone(&self.request);
-        if let Some(details) = request
-            .details
-            .as_mut()
-            .filter(|_| !first.is_empty())
-            .map(Arc::make_mut)
+        if !first.is_empty()
+            && let Some(details) = &mut request.details
         {
+            let details = Arc::make_mut(details);
             first.append(&mut details.arguments);
             details.arguments = first;
         }
+
         request
     }
 }
 
+/// Turns an error reply of the server into a fault.
 pub(super) fn error_as_fault(reply: Result<Reply, Fault>) -> Result<Reply, Fault> {
     match reply? {
         Reply::Error(error) => Err(script_fault(error)),
