@@ -1,4 +1,6 @@
 //! Carries out the steps of a [`Settlement`].
+//!
+//! The settlement decides which locks are acquired next, and when all leases are given back to avoid a deadlock. A lock has two numbers: its *part* is its index in the caller's list, and its *rank* is its index in the order of acquisition. The settlement knows only ranks.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -8,7 +10,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
 use redlock_core::{
-    Error, Instant, NodeId, NodeReport, NotAcquired, NotAcquiredReason, Operation, Outcome,
+    Config, Error, Instant, NodeId, NodeReport, NotAcquired, NotAcquiredReason, Operation, Outcome,
     QuorumError, Settlement, SettlementStep, quorum,
 };
 
@@ -19,127 +21,231 @@ use crate::api::lock::Lock;
 use crate::runtime::{Runtime, random_seed, timeout};
 use crate::wait::AcquireMode;
 
-/// Acquires the leases of all locks, of which there must be at least one.
+/// Acquires the leases of all locks, of which there must be at least one. An acquire that starts when no time is left to wait uses the mode `without_time`.
 ///
 /// The state of this future is nothing but leases and futures of acquires. So dropping it releases everything.
 pub(super) async fn acquire_all<R: Runtime>(
     locks: &[Lock<R>],
-    patience: Duration,
+    max_wait: Duration,
     without_time: AcquireMode,
 ) -> Result<Leases<R>, PartError> {
-    // The settlement numbers the locks in this order. The result does not depend on it, but all clients should have the
-    // same one, as far as they use the same names. Then the client that gets the first key mostly gets the others too.
-    let mut order: Vec<usize> = (0..locks.len()).collect();
-    order.sort_by_key(|part| locks[*part].sort_key());
-    let failed = |part: usize, error| {
-        PartError::new(part, locks.get(part).map_or("", Lock::resource), error)
-    };
-    let Some(clock) = locks.first().map(Lock::runtime) else {
-        return Err(failed(0, Error::NoRuntime));
-    };
-    let begun = clock.now();
-    let seed = random_seed(clock).map_err(|error| failed(0, error))?;
-    let end = begun.saturating_add(patience);
-    let mut settlement = settlement(locks, &order, end, seed);
-    let mut leases: Vec<_> = locks.iter().map(|_| None).collect();
+    let mut call = AcquireAll::new(locks, max_wait, without_time)?;
     let mut acquires = FuturesUnordered::new();
-    // The acquires that have not started, and when they stop trying.
-    let (mut unstarted, mut until) = (VecDeque::new(), begun);
-    // Why the last part was not acquired.
-    let mut obstacle = None;
-    let timeouts = locks
-        .iter()
-        .filter_map(|lock| Some(lock.config().ok()?.operation_timeout()));
-    let mut limit = pin!(timeout::sleep_in_task(
-        clock,
-        end.saturating_add(timeouts.max().unwrap_or_default())
-    ));
+    let mut limit = pin!(timeout::sleep_in_task(call.clock, call.limit()));
     // Set if a part was acquired after the deadline. The acquires of the others must not take another whole timeout then.
     let mut is_late = false;
 
-    let is_contended = !patience.is_zero()
-        && locks
-            .iter()
-            .any(|lock| lock.is_contended(lock.runtime().now()));
-    let mut step = if is_contended {
-        settlement.start_in_order()
-    } else {
-        settlement.start(begun)
-    };
-    let (part, error) = loop {
+    let mut step = call.start(max_wait);
+    loop {
         match step {
             SettlementStep::Wait => {}
-            SettlementStep::Acquire { parts, until: new } => {
-                is_late = parts.len() < locks.len() && clock.now() > end;
-                (unstarted, until) = (parts.into(), new);
+            SettlementStep::Acquire {
+                parts: ranks,
+                until,
+            } => {
+                is_late = ranks.len() < locks.len() && call.clock.now() > call.deadline;
+                call.schedule(ranks.into(), until);
             }
-            SettlementStep::StartOver { part, until: new } => {
-                leases.fill_with(|| None);
+            SettlementStep::StartOver { part: rank, until } => {
+                // Dropping leases and acquires releases their keys.
+                call.leases.fill_with(|| None);
                 acquires.clear();
+
+                let resume_at = call.settlement.resume_at(call.clock.now());
                 // Without a runtime, the acquire fails too.
-                let _ = timeout::sleep_in_task(clock, settlement.resume_at(clock.now())).await;
-                (unstarted, until) = ([part].into(), new);
+                let _ = timeout::sleep_in_task(call.clock, resume_at).await;
+                call.schedule([rank].into(), until);
             }
-            SettlementStep::Done => match hold_together(&mut leases) {
+            SettlementStep::Done => match hold_together(&mut call.leases) {
                 Ok(leases) => {
-                    return Ok(Leases::new(
-                        leases.into_iter().map(Lease::part_into_use).collect(),
-                    ));
+                    let in_use = leases.into_iter().map(Lease::part_into_use);
+                    return Ok(Leases::new(in_use.collect()));
                 }
-                Err(part) => {
-                    obstacle = Some((part, expired(&locks[part])));
-                    let place = order
-                        .iter()
-                        .position(|other| *other == part)
-                        .unwrap_or_default();
-                    step = settlement.lost(clock.now(), place);
+                Err(expired_part) => {
+                    step = call.on_expired(expired_part);
                     continue;
                 }
             },
-            SettlementStep::Failed => {
-                break obstacle.unwrap_or_else(|| (order[0], expired(&locks[order[0]])));
-            }
+            SettlementStep::Failed => return Err(call.take_error()),
         }
+
         while acquires.len() < MAX_ACQUIRES
-            && let Some(place) = unstarted.pop_front()
+            && let Some(rank) = call.unstarted.pop_front()
         {
-            let (lock, now) = (&locks[order[place]], clock.now());
-            // If no time is left, `without_time` applies, so that the error does not report a wait that has not happened.
-            let mode = if now < until {
-                AcquireMode::Within(until.saturating_since(now))
-            } else {
-                without_time
-            };
-            // Each manager has a clock of its own.
-            let begun = lock
-                .runtime()
-                .now()
-                .saturating_sub(now.saturating_since(begun));
-            acquires.push(async move { (place, lock.acquire_part(mode, begun).await) });
+            acquires.push(call.acquire(rank));
         }
-        let next = if is_late {
+
+        let ended = if is_late {
             match select(acquires.next(), &mut limit).await {
-                Either::Left((next, _)) => next,
+                Either::Left((ended, _)) => ended,
                 Either::Right(_) => None,
             }
         } else {
             acquires.next().await
         };
-        step = match next {
-            Some((place, Ok(lease))) => {
-                leases[order[place]] = Some(lease);
-                settlement.acquired(clock.now(), place)
-            }
-            Some((place, Err(error @ Error::NotAcquired(_)))) => {
-                obstacle = Some((order[place], error));
-                settlement.refused(clock.now(), place)
-            }
-            // Any other error would come again after a wait, so the call fails.
-            Some((place, Err(error))) => break (order[place], error),
+
+        step = match ended {
+            Some((rank, result)) => call.on_result(rank, result)?,
             None => SettlementStep::Failed,
         };
-    };
-    Err(failed(part, error))
+    }
+}
+
+/// The state of one call of [`acquire_all`].
+struct AcquireAll<'a, R: Runtime> {
+    locks: &'a [Lock<R>],
+    /// The part for each rank. It has each part once.
+    order: Vec<usize>,
+    /// The clock of the first lock. All instants here are on it.
+    clock: &'a R,
+    begun: Instant,
+    deadline: Instant,
+    without_time: AcquireMode,
+    settlement: Settlement,
+    /// The lease of each part that is acquired.
+    leases: Vec<Option<Lease<R>>>,
+    /// The ranks whose acquires are due, and have not started.
+    unstarted: VecDeque<usize>,
+    /// When the acquires of `unstarted` stop trying.
+    try_until: Instant,
+    last_failure: Option<FailedPart>,
+}
+
+/// A part that was refused or has expired.
+struct FailedPart {
+    part: usize,
+    error: Error,
+}
+
+impl<'a, R: Runtime> AcquireAll<'a, R> {
+    /// Orders the locks, and makes their settlement. Fails if there are no random numbers.
+    fn new(
+        locks: &'a [Lock<R>],
+        max_wait: Duration,
+        without_time: AcquireMode,
+    ) -> Result<Self, PartError> {
+        debug_assert!(!locks.is_empty(), "`Locks::check` refuses an empty list");
+        let first = &locks[0];
+
+        // The result does not depend on this order, but all clients should have the same one, as far as they use the same names. Then the client that gets the first key mostly gets the others too.
+        let mut order: Vec<usize> = (0..locks.len()).collect();
+        order.sort_by_key(|part| locks[*part].sort_key());
+
+        let clock = first.runtime();
+        let begun = clock.now();
+        let deadline = begun.saturating_add(max_wait);
+        let seed =
+            random_seed(clock).map_err(|error| PartError::new(0, first.resource(), error))?;
+
+        Ok(Self {
+            settlement: settlement(locks, &order, deadline, seed),
+            locks,
+            order,
+            clock,
+            begun,
+            deadline,
+            without_time,
+            leases: locks.iter().map(|_| None).collect(),
+            unstarted: VecDeque::new(),
+            try_until: begun,
+            last_failure: None,
+        })
+    }
+
+    /// Returns when a late call must end: one operation timeout after its deadline.
+    fn limit(&self) -> Instant {
+        let configs = self.locks.iter().filter_map(|lock| lock.config().ok());
+        let timeout = configs.map(Config::operation_timeout).max();
+
+        self.deadline.saturating_add(timeout.unwrap_or_default())
+    }
+
+    /// Returns the first step. If a resource is known to be in use, a caller that may wait acquires the locks one after the other.
+    fn start(&mut self, max_wait: Duration) -> SettlementStep {
+        let is_contended = |lock: &Lock<R>| lock.is_contended(lock.runtime().now());
+
+        if !max_wait.is_zero() && self.locks.iter().any(is_contended) {
+            self.settlement.start_in_order()
+        } else {
+            self.settlement.start(self.begun)
+        }
+    }
+
+    fn schedule(&mut self, ranks: VecDeque<usize>, until: Instant) {
+        self.unstarted = ranks;
+        self.try_until = until;
+    }
+
+    /// Returns a future that acquires one lock, and resolves to its rank and the result.
+    fn acquire(
+        &self,
+        rank: usize,
+    ) -> impl Future<Output = (usize, Result<Lease<R>, Error>)> + use<'a, R> {
+        let lock = &self.locks[self.order[rank]];
+        let now = self.clock.now();
+
+        let mode = if now < self.try_until {
+            AcquireMode::Within(self.try_until.saturating_since(now))
+        } else {
+            // The error must not report a wait that has not happened.
+            self.without_time
+        };
+
+        // Each manager has a clock of its own, so the start of the call is converted.
+        let elapsed = now.saturating_since(self.begun);
+        let begun = lock.runtime().now().saturating_sub(elapsed);
+
+        async move { (rank, lock.acquire_part(mode, begun).await) }
+    }
+
+    /// Passes the result of one acquire to the settlement, and returns the next step.
+    fn on_result(
+        &mut self,
+        rank: usize,
+        result: Result<Lease<R>, Error>,
+    ) -> Result<SettlementStep, PartError> {
+        let part = self.order[rank];
+
+        match result {
+            Ok(lease) => {
+                self.leases[part] = Some(lease);
+                Ok(self.settlement.acquired(self.clock.now(), rank))
+            }
+            Err(error @ Error::NotAcquired(_)) => {
+                self.last_failure = Some(FailedPart { part, error });
+                Ok(self.settlement.refused(self.clock.now(), rank))
+            }
+            // Any other error would come again after a wait, so the call fails.
+            Err(error) => Err(self.error(part, error)),
+        }
+    }
+
+    /// Notes that a lease has ended before all were acquired, and returns the next step.
+    fn on_expired(&mut self, part: usize) -> SettlementStep {
+        let error = expired(&self.locks[part]);
+        self.last_failure = Some(FailedPart { part, error });
+
+        let earlier_parts = self.order.iter().take_while(|other| **other != part);
+        let rank = earlier_parts.count();
+        debug_assert!(rank < self.order.len(), "each part has a rank");
+
+        self.settlement.lost(self.clock.now(), rank)
+    }
+
+    /// Returns the error of a call whose time is over.
+    fn take_error(&mut self) -> PartError {
+        if let Some(FailedPart { part, error }) = self.last_failure.take() {
+            return self.error(part, error);
+        }
+
+        // No part was refused, so the first has come too late to acquire the others.
+        let part = self.order[0];
+        self.error(part, expired(&self.locks[part]))
+    }
+
+    fn error(&self, part: usize, error: Error) -> PartError {
+        PartError::new(part, self.locks[part].resource(), error)
+    }
 }
 
 /// The most acquires at a time. It is far below the number of commands that a connection takes, so other leases keep
@@ -163,30 +269,33 @@ fn settlement<R: Runtime>(
         .map(|config| config.ttl().as_duration())
         .min()
         .unwrap_or_default();
+
     // The settlement lengthens this time by up to a half, which gives a tenth of the ttl.
-    let longest_hold = shortest_ttl / 15;
+    let max_hold = shortest_ttl / 15;
+
     // All clients agree on the order only if the resources alone decide it, and not the names of the nodes or which
     // resources share a lock.
     let has_common_order = order
         .iter()
         .flat_map(|part| locks[*part].resources())
         .is_sorted_by(|a, b| a < b);
-    Settlement::new(locks.len(), retry_delay.min(longest_hold), end, seed)
-        .growing(longest_hold, has_common_order)
+
+    Settlement::new(locks.len(), retry_delay.min(max_hold), end, seed)
+        .growing(max_hold, has_common_order)
 }
 
 /// Returns all leases if they are valid at the same time. Otherwise drops one that is not, and returns its number.
 fn hold_together<R: Runtime>(leases: &mut Vec<Option<Lease<R>>>) -> Result<Leases<R>, usize> {
     let held = Leases::new(leases.drain(..).flatten().collect());
-    let Some((part, _)) = held.first_end().filter(|(_, left)| left.is_zero()) else {
-        return Ok(held);
-    };
-    leases.extend(
-        held.into_iter()
-            .enumerate()
-            .map(|(index, lease)| (index != part).then_some(lease)),
-    );
-    Err(part)
+
+    match held.first_end() {
+        Some((part, left)) if left.is_zero() => {
+            leases.extend(held.into_iter().map(Some));
+            leases[part] = None;
+            Err(part)
+        }
+        _ => Ok(held),
+    }
 }
 
 /// The error for a lease that has ended before the others were acquired, or has come too late to acquire them.
@@ -203,6 +312,7 @@ fn expired<R: Runtime>(lock: &Lock<R>) -> Error {
         required: quorum(names.len()),
         nodes: names.iter().zip(0..).map(report).collect(),
     };
+
     NotAcquired {
         reason: NotAcquiredReason::ExpiredWhileAcquiring,
         quorum,

@@ -1,4 +1,6 @@
 //! Acquires a lease on one of several resources.
+//!
+//! A caller that does not wait tries each resource once. With a few resources, a caller that waits joins the waiting *line* of each. With many, it takes part in a *search*: the callers of a manager that want the same resources form a *pool*, which tells them which one to try next.
 
 use std::future::{pending, poll_fn};
 use std::hash::BuildHasher as _;
@@ -29,22 +31,33 @@ pub(super) struct Choice<'a, R> {
     pub(super) seed: u64,
 }
 
+/// The result of trying the resources one after the other.
+enum FirstPass<R: Runtime> {
+    Acquired(Lease<R>),
+    /// There are no failures if each resource was skipped.
+    Failed(Failures),
+}
+
 impl<R: Runtime> Choice<'_, R> {
+    /// Acquires one resource, in the way that suits the caller's time and the number of resources.
     pub(super) async fn acquire(&self) -> Result<Lease<R>, Error> {
-        if self.patience().is_zero() {
+        if self.max_wait().is_zero() {
             // Locks whose resource is known to be in use are tried last.
             let mut locks = self.shuffled();
             locks.sort_by_cached_key(|lock| lock.is_contended(self.begun));
-            return self
-                .try_each(locks)
-                .await
-                .map_err(|error| error.unwrap_or_else(no_resource));
+
+            return match self.try_each(locks).await? {
+                FirstPass::Acquired(lease) => Ok(lease),
+                FirstPass::Failed(failures) => Err(failures.into_error()),
+            };
         }
+
         let acquired = if self.locks.len() <= MAX_LINES {
             self.wait_for_each().await
         } else {
             self.search(self.join()).await
         };
+
         acquired.map_err(|error| match (error, self.mode) {
             (Error::NotAcquired(failure), AcquireMode::Within(_)) => waited_in_vain(failure).into(),
             (error, _) => error,
@@ -52,58 +65,63 @@ impl<R: Runtime> Choice<'_, R> {
     }
 
     /// Makes one attempt after the other, so that it never has a resource that it does not need. A caller that waits
-    /// spends half of its time on that at most, and skips resources for which others wait. The error is `None` if it
-    /// has made no attempt.
-    async fn try_each(&self, locks: Vec<&Lock<R>>) -> Result<Lease<R>, Option<Error>> {
-        let (mut failures, patience) = (Failures::default(), self.patience());
-        // Among many resources, a split vote on one leaves enough others.
-        let settles = patience.is_zero()
-            && matches!(self.mode, AcquireMode::Attempts)
-            && locks.len() <= MAX_LINES;
-        let mode = if settles {
-            self.mode
-        } else {
-            AcquireMode::Once
+    /// spends half of its time on that at most, and skips resources for which others wait.
+    async fn try_each(&self, locks: Vec<&Lock<R>>) -> Result<FirstPass<R>, Error> {
+        let max_wait = self.max_wait();
+        let will_wait = !max_wait.is_zero();
+
+        // If clients split the votes of the nodes, none gets the resource. `Attempts` settles that, which is needless if the caller waits afterwards, or has many other resources.
+        let mode = match self.mode {
+            AcquireMode::Attempts if !will_wait && locks.len() <= MAX_LINES => self.mode,
+            _ => AcquireMode::Once,
         };
+
+        let mut failures = Failures::default();
         for lock in locks {
-            if !patience.is_zero() && lock.is_contended(self.begun) {
+            if will_wait && lock.is_contended(self.begun) {
                 continue;
             }
+
             let failure = match lock.acquire_part(mode, self.begun).await {
+                Ok(lease) => return Ok(FirstPass::Acquired(lease)),
                 Err(Error::NotAcquired(failure)) => failure,
-                acquired => return acquired.map_err(Some),
+                Err(error) => return Err(error),
             };
-            let is_late = !patience.is_zero() && self.elapsed() >= patience / 2;
-            let stops = is_late || is_common(lock, &failure);
+
+            let is_late = will_wait && self.elapsed() >= max_wait / 2;
+            let must_stop = is_late || is_common(lock, &failure);
             failures.add(failure);
-            if stops {
+            if must_stop {
                 break;
             }
         }
-        Err(failures.reported.map(Error::from))
+
+        Ok(FirstPass::Failed(failures))
     }
 
     /// Acquires one of a few resources. It waits in the line of each, in order with all other callers, and keeps the
     /// first lease. Waiting in all lines would acquire each resource that is free, so it first tries them one by one.
     async fn wait_for_each(&self) -> Result<Lease<R>, Error> {
-        let earlier = match self.try_each(self.shuffled()).await {
-            Ok(lease) => return Ok(lease),
-            Err(earlier @ (None | Some(Error::NotAcquired(_)))) => earlier,
-            Err(Some(error)) => return Err(error),
+        let first_failure = match self.try_each(self.shuffled()).await? {
+            FirstPass::Acquired(lease) => return Ok(lease),
+            FirstPass::Failed(failures) => failures.reported,
         };
+
         // If each caller waited in the line of each resource, the cost would be callers times resources. So only the
         // callers at the front do, and the others search when their time is nearly over.
         let member = self.join();
         let timeout = timeout::sleep_in_task(self.runtime, self.last_attempt_at());
-        if matches!(
+        let has_timed_out = matches!(
             select(pin!(member.reach_front()), pin!(timeout)).await,
             Either::Right(_)
-        ) {
+        );
+        if has_timed_out {
             return self.search(member).await;
         }
+
         let mode = match self.mode {
-            AcquireMode::Within(patience) => {
-                AcquireMode::Within(patience.saturating_sub(self.elapsed()))
+            AcquireMode::Within(max_wait) => {
+                AcquireMode::Within(max_wait.saturating_sub(self.elapsed()))
             }
             mode => mode,
         };
@@ -111,7 +129,8 @@ impl<R: Runtime> Choice<'_, R> {
         for lock in self.shuffled() {
             acquires.push(lock.acquire_part(mode, self.begun));
         }
-        let first = async {
+
+        let first_lease = async {
             let mut failures = Failures::default();
             while let Some(acquired) = acquires.next().await {
                 match acquired {
@@ -119,77 +138,93 @@ impl<R: Runtime> Choice<'_, R> {
                     acquired => return acquired,
                 }
             }
-            Err(failures.reported.map_or_else(no_resource, Error::from))
+            Err(failures.into_error())
         };
+
         // If the first attempts have used up the caller's time, these acquires could overrun it, so `limit` ends them.
         // Otherwise they end in time by themselves.
-        let Some(earlier) = earlier.filter(|_| self.elapsed() > self.patience()) else {
-            return first.await;
-        };
-        match select(pin!(self.limit()), pin!(first)).await {
-            Either::Left(_) => Err(earlier),
-            Either::Right((acquired, _)) => acquired,
+        match first_failure {
+            Some(failure) if self.elapsed() > self.max_wait() => {
+                match select(pin!(self.limit()), pin!(first_lease)).await {
+                    Either::Left(_) => Err(failure.into()),
+                    Either::Right((acquired, _)) => acquired,
+                }
+            }
+            _ => first_lease.await,
         }
     }
 
     /// Acquires one of many resources, in a search that the callers of the manager share.
+    ///
+    /// After its deadline, the caller fails once the pool has a failure to report and its own attempts have ended. After the later [`limit`](Self::limit), it does not wait for them.
     async fn search(&self, member: PoolMember<'_>) -> Result<Lease<R>, Error> {
         let mut attempts = FuturesUnordered::new();
-        let end = timeout::sleep_in_task(self.runtime, self.begun.saturating_add(self.patience()));
-        let (mut end, mut limit) = (pin!(maybe_done(end)), pin!(maybe_done(self.limit())));
+        let deadline = self.begun.saturating_add(self.max_wait());
+        let mut deadline = pin!(maybe_done(timeout::sleep_in_task(self.runtime, deadline)));
+        let mut limit = pin!(maybe_done(self.limit()));
+
         // While a search watches its resources, it seldom asks the nodes. So it makes one more attempt before this
         // caller's deadline, and the error is up to date.
-        let last_look = timeout::sleep_in_task(self.runtime, self.last_attempt_at());
-        let mut last_look = pin!(last_look.map(|_| member.try_one_more()).fuse());
+        let timer = timeout::sleep_in_task(self.runtime, self.last_attempt_at());
+        let mut request_last_attempt = pin!(timer.map(|_| member.try_one_more()).fuse());
+
         // How many attempts have failed since the caller last had to wait for one.
         let mut failed = 0_usize;
+
         poll_fn(|cx| {
-            let _ = last_look.as_mut().poll(cx);
+            let _ = request_last_attempt.as_mut().poll(cx);
+
             loop {
-                while let Poll::Ready(Some(acquired)) = attempts.poll_next_unpin(cx) {
-                    match acquired {
-                        Some(acquired) => return Poll::Ready(acquired),
-                        None => failed += 1,
+                while let Poll::Ready(Some(result)) = attempts.poll_next_unpin(cx) {
+                    match result {
+                        Ok(Some(lease)) => return Poll::Ready(Ok(lease)),
+                        Ok(None) => failed += 1,
+                        Err(error) => return Poll::Ready(Err(error)),
                     }
                 }
-                let is_over = end.as_mut().poll(cx).is_ready();
-                let must_end = is_over && limit.as_mut().poll(cx).is_ready();
-                if is_over && let Some(failure) = member.poll_failure(must_end, cx) {
-                    return if must_end || attempts.is_empty() {
-                        Poll::Ready(Err(failure.into()))
-                    } else {
-                        Poll::Pending
-                    };
+
+                let is_past_deadline = deadline.as_mut().poll(cx).is_ready();
+                if is_past_deadline {
+                    let must_end = limit.as_mut().poll(cx).is_ready();
+                    match member.poll_failure(must_end, cx) {
+                        Some(failure) if must_end || attempts.is_empty() => {
+                            return Poll::Ready(Err(failure.into()));
+                        }
+                        // An attempt that runs may still succeed.
+                        Some(_) => return Poll::Pending,
+                        None => {}
+                    }
                 }
-                // The more attempts have `failed`, the less likely several attempts at the same time win more than one lease.
-                let most = if is_over && failed > 1 {
-                    usize::MAX
+
+                let next = if attempts.is_empty() {
+                    member.poll_attempt(self.runtime, cx)?
+                } else if attempts.len() < max_concurrent_attempts(failed, is_past_deadline) {
+                    member.further_attempt()
                 } else {
-                    failed.saturating_mul(failed)
+                    None
                 };
-                let attempt = match attempts.len() {
-                    0 => member.poll_attempt(self.runtime, cx)?,
-                    running if running < most => member.further_attempt(),
-                    _ => None,
-                };
-                let Some(attempt) = attempt else {
+
+                let Some(attempt) = next else {
                     if attempts.is_empty() {
                         failed = 0;
                     }
                     return Poll::Pending;
                 };
+
+                // Each attempt reports to the pool, and has no lease if it was refused.
                 attempts.push(async move {
                     let lock = &self.locks[attempt.index()];
                     match lock.acquire_part(AcquireMode::Once, self.begun).await {
+                        Ok(lease) => {
+                            attempt.on_acquired(lease.lost().or_released());
+                            Ok(Some(lease))
+                        }
                         Err(Error::NotAcquired(failure)) => {
                             let is_common = is_common(lock, &failure);
                             attempt.on_failed(failure, is_common);
-                            None
+                            Ok(None)
                         }
-                        acquired => Some(
-                            acquired
-                                .inspect(|lease| attempt.on_acquired(lease.lost().or_released())),
-                        ),
+                        Err(error) => Err(error),
                     }
                 });
             }
@@ -205,9 +240,9 @@ impl<R: Runtime> Choice<'_, R> {
     }
 
     /// How long the caller waits.
-    fn patience(&self) -> Duration {
+    fn max_wait(&self) -> Duration {
         match self.mode {
-            AcquireMode::Within(patience) => patience,
+            AcquireMode::Within(max_wait) => max_wait,
             mode => mode.max_permit_wait(self.config),
         }
     }
@@ -215,18 +250,19 @@ impl<R: Runtime> Choice<'_, R> {
     /// Returns the last instant at which an attempt has time for its replies.
     fn last_attempt_at(&self) -> Instant {
         self.begun
-            .saturating_add(AcquireMode::Within(self.patience()).max_permit_wait(self.config))
+            .saturating_add(AcquireMode::Within(self.max_wait()).max_permit_wait(self.config))
     }
 
     /// Resolves when a call with a time limit must end, even if it has not tried each resource.
     async fn limit(&self) {
-        let AcquireMode::Within(patience) = self.mode else {
+        let AcquireMode::Within(max_wait) = self.mode else {
             return pending().await;
         };
         let limit = self
             .begun
-            .saturating_add(patience)
+            .saturating_add(max_wait)
             .saturating_add(self.config.operation_timeout());
+
         // Without a runtime, the acquires fail too.
         let _ = timeout::sleep_in_task(self.runtime, limit).await;
     }
@@ -237,9 +273,19 @@ impl<R: Runtime> Choice<'_, R> {
 
     /// The locks in random order, so that callers do not all ask for the same resource first.
     fn shuffled(&self) -> Vec<&Lock<R>> {
-        let (random, mut locks) = (FixedState::with_seed(self.seed), Vec::from_iter(self.locks));
+        let random = FixedState::with_seed(self.seed);
+        let mut locks = Vec::from_iter(self.locks);
         locks.sort_by_cached_key(|lock| random.hash_one(lock.resource()));
         locks
+    }
+}
+
+/// Returns how many attempts of one caller may run at a time. The more have failed, the less likely it is that several of them win a lease.
+const fn max_concurrent_attempts(failed: usize, is_past_deadline: bool) -> usize {
+    if is_past_deadline && failed > 1 {
+        usize::MAX
+    } else {
+        failed.saturating_mul(failed)
     }
 }
 
@@ -267,13 +313,18 @@ impl Failures {
     fn add(&mut self, failure: NotAcquired) {
         // Another resource may become free, unless all keys are without an expiry.
         let says_less = failure.reason == NotAcquiredReason::NeverExpires;
-        if self
-            .reported
-            .as_ref()
-            .is_none_or(|reported| reported.is_taken() && !says_less)
-        {
+        let must_report = match &self.reported {
+            Some(reported) => reported.is_taken() && !says_less,
+            None => true,
+        };
+
+        if must_report {
             self.reported = Some(failure);
         }
+    }
+
+    fn into_error(self) -> Error {
+        self.reported.map_or_else(no_resource, Error::from)
     }
 }
 

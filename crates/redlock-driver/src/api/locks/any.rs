@@ -57,14 +57,19 @@ impl<R: Runtime> AnyLock<R> {
     pub(crate) fn new(locks: impl Iterator<Item = Lock<R>>) -> Self {
         let name = |lock: &Lock<R>| Arc::clone(&lock.resources()[0]);
         let mut names = BTreeSet::new();
-        let mut locks: Vec<_> = locks.filter(|lock| names.insert(name(lock))).collect();
-        let resources = locks.iter().map(name).collect();
-        locks.sort_by_cached_key(name);
-        Self::with_locks(
-            resources,
-            PoolKey::new(names.into_iter().collect()),
-            locks.into(),
-        )
+        let mut distinct = Vec::new();
+        for lock in locks {
+            let is_new = names.insert(name(&lock));
+            if is_new {
+                distinct.push(lock);
+            }
+        }
+
+        let resources = distinct.iter().map(name).collect();
+        distinct.sort_by_cached_key(name);
+
+        let key = PoolKey::new(names.into_iter().collect());
+        Self::with_locks(resources, key, distinct.into())
     }
 
     fn with_locks(resources: Arc<[Arc<str>]>, key: PoolKey, locks: Arc<[Lock<R>]>) -> Self {
@@ -123,13 +128,11 @@ impl<R: Runtime> AnyLock<R> {
     /// Changes any of the settings.
     #[must_use]
     pub fn configure(self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Self {
-        let Some(settings) = self
-            .locks
-            .first()
-            .map(|lock| change(lock.settings().clone()))
-        else {
+        let Some(first) = self.locks.first() else {
             return self;
         };
+
+        let settings = change(first.settings().clone());
         self.map(|lock| lock.configure(|_| settings.clone()))
     }
 
@@ -155,14 +158,9 @@ impl<R: Runtime> AnyLock<R> {
     /// [`is_taken`](redlock_core::NotAcquired::is_taken) is true only if all resources that it has
     /// tried are taken.
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {
-        self.counted(
-            across_failover(
-                &self.locks,
-                |error| error,
-                || self.acquire_in(AcquireMode::Attempts),
-            )
-            .await,
-        )
+        let acquire = || self.acquire_in(AcquireMode::Attempts);
+        let acquired = across_failover(&self.locks, |error| error, acquire).await;
+        self.counted(acquired)
     }
 
     /// Acquires a lease on one of the resources. It makes one attempt for each of them, in random
@@ -239,42 +237,49 @@ impl<R: Runtime> AnyLock<R> {
             .config()
     }
 
+    /// Counts a failed call in the statistics of the manager, and passes the result on.
     fn counted(&self, acquired: Result<Lease<R>, Error>) -> Result<Lease<R>, Error> {
+        if let Err(error) = &acquired
+            && let Some(first) = self.locks.first()
+        {
+            first.count_error(error);
+        }
+
         acquired
-            .inspect_err(|error| _ = self.locks.first().inspect(|first| first.count_error(error)))
     }
 
     async fn acquire_in(&self, mode: AcquireMode) -> Result<Lease<R>, Error> {
         cooperative(pin!(self.choose_and_acquire(mode))).await
     }
 
+    /// Checks the settings, acquires one resource, and counts the wait in the statistics.
     async fn choose_and_acquire(&self, mode: AcquireMode) -> Result<Lease<R>, Error> {
-        let (config, first) = (self.config()?, self.locks.first().ok_or_else(no_resource)?);
+        let config = self.config()?;
+        let first = self.locks.first().ok_or_else(no_resource)?;
         first.acquirer().context().check_process()?;
-        let (locks, key, runtime) = (&*self.locks, &self.key, first.runtime());
-        let (begun, seed) = (runtime.now(), random_seed(runtime)?);
-        let acquired = Choice {
-            locks,
-            key,
+
+        let runtime = first.runtime();
+        let choice = Choice {
+            locks: &self.locks,
+            key: &self.key,
             config,
             runtime,
             mode,
-            begun,
-            seed,
-        }
-        .acquire()
-        .await;
-        first.count_wait(begun, acquired.as_ref().err());
+            begun: runtime.now(),
+            seed: random_seed(runtime)?,
+        };
+        let acquired = choice.acquire().await;
+
+        first.count_wait(choice.begun, acquired.as_ref().err());
         acquired.map(Lease::part_into_use)
     }
 }
 
 impl<R> Clone for AnyLock<R> {
     fn clone(&self) -> Self {
-        let (resources, locks) = (Arc::clone(&self.resources), Arc::clone(&self.locks));
         Self {
-            resources,
-            locks,
+            resources: Arc::clone(&self.resources),
+            locks: Arc::clone(&self.locks),
             invalid: self.invalid,
             key: self.key.clone(),
         }

@@ -68,6 +68,7 @@ impl<R: Runtime> Leases<R> {
             .iter()
             .map(|lease| (Box::<str>::from(lease.resource()), lease.lost()))
             .collect();
+
         poll_fn(move |cx| {
             for (part, (resource, lost)) in parts.iter_mut().enumerate() {
                 if let Poll::Ready(reason) = lost.poll_unpin(cx) {

@@ -79,31 +79,19 @@ impl<R: Runtime> Locks<R> {
     /// [`Error::Config`]: redlock_core::Error::Config
     /// [`Error::FencingUnsupported`]: redlock_core::Error::FencingUnsupported
     pub async fn acquire(&self) -> Result<Leases<R>, PartError> {
-        let patience = |lock: &Lock<R>| {
-            let config = lock.config().ok()?;
-            // The longest pause between two attempts.
-            let pause = config.retry_delay().saturating_mul(3) / 2;
-            Some(pause.saturating_mul(config.attempts().get() - 1))
-        };
-        let patience = self
-            .parts
-            .iter()
-            .filter_map(patience)
-            .max()
-            .unwrap_or_default();
+        let max_wait = self.max_retry_time();
+
         // Without time to wait in a line, each part settles a split vote by itself.
-        let mode = if patience.is_zero() {
+        let mode = if max_wait.is_zero() {
             AcquireMode::Attempts
         } else {
             AcquireMode::Once
         };
-        across_failover(
-            &self.parts,
-            |failed: &PartError| &failed.error,
-            || self.acquire_in(patience, mode),
-        )
-        .await
-        .inspect_err(|failed| self.count_error(failed))
+
+        let acquire = || self.acquire_in(max_wait, mode);
+        across_failover(&self.parts, |failed: &PartError| &failed.error, acquire)
+            .await
+            .inspect_err(|failed| self.count_error(failed))
     }
 
     /// Acquires all leases with one attempt for each.
@@ -133,22 +121,37 @@ impl<R: Runtime> Locks<R> {
             .inspect_err(|failed| self.count_error(failed))
     }
 
-    fn count_error(&self, failed: &PartError) {
-        self.parts
-            .first()
-            .inspect(|first| first.count_error(&failed.error));
+    /// Returns the longest time that one of the locks would pause between all its attempts.
+    fn max_retry_time(&self) -> Duration {
+        let configs = self.parts.iter().filter_map(|lock| lock.config().ok());
+        let times = configs.map(|config| {
+            let max_pause = config.retry_delay().saturating_mul(3) / 2;
+            max_pause.saturating_mul(config.attempts().get() - 1)
+        });
+
+        times.max().unwrap_or_default()
     }
 
+    fn count_error(&self, failed: &PartError) {
+        if let Some(first) = self.parts.first() {
+            first.count_error(&failed.error);
+        }
+    }
+
+    /// Checks the locks, acquires all of them, and counts the wait at the manager of the first. A part that has no time left to wait is acquired in the mode `without_time`.
     async fn acquire_in(
         &self,
-        patience: Duration,
+        max_wait: Duration,
         without_time: AcquireMode,
     ) -> Result<Leases<R>, PartError> {
         let call = pin!(async {
             self.check()?;
-            let begun = self.parts[0].runtime().now();
-            let acquired = acquire_all::acquire_all(&self.parts, patience, without_time).await;
-            self.parts[0].count_wait(begun, acquired.as_ref().err().map(|failed| &failed.error));
+
+            let first = &self.parts[0];
+            let begun = first.runtime().now();
+            let acquired = acquire_all::acquire_all(&self.parts, max_wait, without_time).await;
+
+            first.count_wait(begun, acquired.as_ref().err().map(|failed| &failed.error));
             acquired
         });
 
@@ -207,37 +210,41 @@ impl<R: Runtime> Locks<R> {
             };
             return Err(parts::common_error(error.into()));
         }
+
+        // The locks of one manager share its acquirer, so that address identifies the manager.
         let manager = |lock: &Lock<R>| std::ptr::from_ref(lock.acquirer());
+
         // The first part that has each resource of each manager.
-        let mut first = BTreeMap::new();
-        for (part, lock) in self.parts.iter().enumerate().rev() {
-            first.extend(
-                lock.resources()
-                    .iter()
-                    .map(|resource| ((manager(lock), &**resource), part)),
-            );
+        let mut first_parts = BTreeMap::new();
+        for (part, lock) in self.parts.iter().enumerate() {
+            for resource in lock.resources() {
+                first_parts
+                    .entry((manager(lock), &**resource))
+                    .or_insert(part);
+            }
         }
+
         for (part, lock) in self.parts.iter().enumerate() {
             let refused = |error| PartError::new(part, lock.resource(), error);
             lock.config().map_err(refused)?;
+
             // If a fencing counter had the key of a resource, that resource would stay locked, because a counter never
             // expires.
-            if let Some(key) = lock
-                .counter()
-                .filter(|key| first.contains_key(&(manager(lock), *key)))
+            if let Some(key) = lock.counter()
+                && first_parts.contains_key(&(manager(lock), key))
             {
-                return Err(refused(
-                    ConfigError::FencingKeyIsResource { key: key.into() }.into(),
-                ));
+                let error = ConfigError::FencingKeyIsResource { key: key.into() };
+                return Err(refused(error.into()));
             }
-            if lock
-                .resources()
-                .iter()
-                .any(|resource| first.get(&(manager(lock), &**resource)) != Some(&part))
-            {
-                return Err(refused(AlreadyHeld.into()));
+
+            // If an earlier part has the same resource, this one would wait for it.
+            for resource in lock.resources() {
+                if first_parts.get(&(manager(lock), &**resource)) != Some(&part) {
+                    return Err(refused(AlreadyHeld.into()));
+                }
             }
         }
+
         Ok(())
     }
 }

@@ -35,13 +35,10 @@ pub async fn extend<R: Runtime>(leases: Vec<&Lease<R>>, ttl: Duration) -> Result
             .check_ttl(ttl)
             .map_err(|error| PartError::new(part, lease.resource(), error.into()))?;
     }
+
     let extended = join_all(leases.iter().map(|lease| lease.extend(ttl))).await;
-    worst(
-        extended
-            .into_iter()
-            .zip(leases)
-            .map(|(result, lease)| (result, lease.resource())),
-    )
+    let resources = leases.into_iter().map(Lease::resource);
+    worst(extended.into_iter().zip(resources))
 }
 
 /// Releases all leases.
@@ -78,34 +75,32 @@ pub(super) fn first_end<'a, R: Runtime>(
     let mut leases = leases.into_iter().peekable();
     let clock = leases.peek()?.runtime();
     let begun = clock.now();
+
     let (part, left) = leases
         .map(Lease::valid_for)
         .enumerate()
         .min_by_key(|(_, left)| *left)?;
+
     // Each manager has a clock of its own, so they are read one after the other. Without this, a part could end
-    // before the last one is looked at, and still count.
-    Some((
-        part,
-        left.saturating_sub(clock.now().saturating_since(begun)),
-    ))
+    // before the last one is read, and still count.
+    let elapsed = clock.now().saturating_since(begun);
+    Some((part, left.saturating_sub(elapsed)))
 }
 
 /// Returns the worst result: a loss, or else any error. Of two that are equally bad, the first.
 fn worst<'a>(results: impl Iterator<Item = (Result<(), Error>, &'a str)>) -> Result<(), PartError> {
-    let mut worst = Ok(());
+    let mut first_error = None;
+
     for (part, (result, resource)) in results.enumerate() {
         let Err(error) = result else { continue };
-        let is_worse = match &worst {
-            Ok(()) => true,
-            Err(PartError {
-                error: Error::LockLost(_),
-                ..
-            }) => false,
-            Err(_) => matches!(error, Error::LockLost(_)),
-        };
-        if is_worse {
-            worst = Err(PartError::new(part, resource, error));
+
+        if matches!(error, Error::LockLost(_)) {
+            return Err(PartError::new(part, resource, error));
+        }
+        if first_error.is_none() {
+            first_error = Some(PartError::new(part, resource, error));
         }
     }
-    worst
+
+    first_error.map_or(Ok(()), Err)
 }
