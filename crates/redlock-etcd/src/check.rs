@@ -15,6 +15,7 @@ pub(crate) async fn check(cluster: Arc<Cluster>) -> Result<(), Cause> {
         .call_each(&StatusRequest {}, end)
         .await
         .map_err(|error| error.cause)?;
+
     let problems: Vec<_> = statuses
         .into_iter()
         .filter_map(|(member, status)| Some(format!("member {member}: {}", problem(status)?)))
@@ -22,9 +23,11 @@ pub(crate) async fn check(cluster: Arc<Cluster>) -> Result<(), Cause> {
     if problems.is_empty() {
         return Ok(());
     }
+
     Err(Cause::with_detail(CauseKind::Server, problems.join("; ")))
 }
 
+/// Describes what is wrong with a member that has replied this to a request for its status.
 fn problem(status: Result<StatusResponse, CallError>) -> Option<String> {
     match status {
         // Some versions give their status only to root. A member that refuses it runs, and knows a leader.
@@ -84,7 +87,7 @@ mod tests {
             problem(Ok(status("3.4.23", &["alarm:NOSPACE"]))).as_deref(),
             Some("alarm:NOSPACE")
         );
-        let silent = CallError::passing(Cause::new(CauseKind::Timeout));
+        let silent = CallError::transient(Cause::new(CauseKind::Timeout));
         assert_eq!(problem(Err(silent)).as_deref(), Some("no answer in time"));
     }
 }

@@ -5,6 +5,7 @@
 //! asks. If a place is lost or stays too long, leases are as safe as without it.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -36,6 +37,16 @@ struct First {
     is_free: bool,
 }
 
+/// What this transport knows about a key from its own place in the line.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Turn {
+    /// It has no place, or others are ahead.
+    NotFirst,
+    First,
+    /// It is the first, and a watch has reported the key as free.
+    FirstAndFree,
+}
+
 impl Lines {
     pub(crate) fn new(cluster: Arc<Cluster>, keys: Arc<Keys>) -> Self {
         Self {
@@ -52,7 +63,10 @@ impl Lines {
         key: &Arc<str>,
     ) -> impl Stream<Item = bool> + Send + use<> {
         let (is_first, changes) = channel(false);
-        let (lines, key, waiter) = (Arc::clone(self), Arc::clone(key), self.waiters.subscribe());
+        let lines = Arc::clone(self);
+        let key = Arc::clone(key);
+        let waiter = self.waiters.subscribe();
+
         // Without a runtime the task is dropped, which ends the stream.
         let _ = self.cluster.runtime().spawn(async move {
             let mut lease = None;
@@ -61,10 +75,13 @@ impl Lines {
                 () = is_first.closed() => {}
                 _ = lines.wait(&key, &is_first, &mut lease) => {}
             }
+
+            // The stream ends at once, but `left` also waits until the place is deleted.
             drop(is_first);
             lines.leave(&key, lease).await;
             drop(waiter);
         });
+
         stream::unfold(changes, |mut changes| async {
             changes.changed().await.ok()?;
             let is_first = *changes.borrow_and_update();
@@ -89,82 +106,105 @@ impl Lines {
         Some(place(key, self.first().get(key)?.lease))
     }
 
-    /// Whether an acquire would be refused. Writes nothing.
+    /// Finds out whether an acquire would be refused, without a write to etcd.
     ///
     /// If the key is free and others wait for it, they get a moment to take it. A race with them would cost the loser
     /// three writes. A refusal without that wait could be wrong, because they may have crashed.
-    pub(crate) async fn is_taken(&self, key: &Arc<str>, end: Instant) -> Result<bool, CallError> {
-        let is_first = match self
-            .first()
-            .get_mut(key)
-            .map(|first| mem::take(&mut first.is_free))
-        {
-            Some(true) => return Ok(false),
-            known => known.is_some(),
-        };
-        let others_wait = async {
-            !is_first
-                && self
-                    .cluster
-                    .call(&places(key), end)
-                    .await
-                    .is_ok_and(|reply| !reply.kvs.is_empty())
-        };
+    pub(crate) async fn check_taken(
+        &self,
+        key: &Arc<str>,
+        end: Instant,
+    ) -> Result<bool, CallError> {
+        let turn = self.take_turn(key);
+        if turn == Turn::FirstAndFree {
+            return Ok(false);
+        }
+
+        let others_wait = async { turn == Turn::NotFirst && self.has_waiters(key, end).await };
         let (found, others_wait) = tokio::join!(self.keys.read(key.as_bytes(), end), others_wait);
         let is_taken = found?.is_some();
         if is_taken || !others_wait {
             return Ok(is_taken);
         }
-        let moment = LONGEST_YIELD.min(end.saturating_since(self.cluster.runtime().now()) / 3);
+
+        let moment = MAX_YIELD.min(end.saturating_since(self.cluster.runtime().now()) / 3);
         let taken = watch(Arc::clone(&self.cluster), key.as_bytes().to_vec())
             .any(|value| ready(value.is_some()));
         Ok(self.cluster.until(self.cluster.after(moment), taken).await == Some(true))
     }
 
-    /// Stays in the line until an error. Sets `lease` before a place can have it.
+    /// Returns whether this transport is the first, and uses up the report that the key is free.
+    fn take_turn(&self, key: &str) -> Turn {
+        let mut firsts = self.first();
+        let Some(first) = firsts.get_mut(key) else {
+            return Turn::NotFirst;
+        };
+
+        let was_free = mem::take(&mut first.is_free);
+        if was_free {
+            Turn::FirstAndFree
+        } else {
+            Turn::First
+        }
+    }
+
+    /// Returns whether the line for a key has a place. An error counts as no.
+    async fn has_waiters(&self, key: &str, end: Instant) -> bool {
+        let reply = self.cluster.call(&places(key), end).await;
+        reply.is_ok_and(|reply| !reply.kvs.is_empty())
+    }
+
+    /// Stays in the line, and returns only after an error. Stores the etcd lease in `lease` before a place can have it, so that the caller can revoke it after dropping this future.
     async fn wait(
         &self,
         key: &Arc<str>,
         is_first: &Sender<bool>,
         lease: &mut Option<i64>,
-    ) -> Option<()> {
-        // A user without the right to the places is refused before the first write.
+    ) -> Option<Infallible> {
+        // A user without the permission for the places is refused before the first write.
         self.cluster.call(&places(key), self.end()).await.ok()?;
+        let ttl = Ttl::new(PLACE_TTL).ok()?;
+
         loop {
-            let id = *lease.insert(
-                self.keys
-                    .grant(Ttl::new(PLACE_TTL).ok()?, self.end())
-                    .await
-                    .ok()?,
-            );
-            let in_line = async {
-                let place = [place(key, id).into()];
-                let created = self
-                    .keys
-                    .create(&place, &[], id, None, &mut Tries::default(), self.end())
-                    .await;
-                let Ok(Acquired::At(created)) = created else {
-                    return None;
-                };
-                self.advance(key, created, is_first).await.ok()?;
-                self.first().insert(
-                    Arc::clone(key),
-                    First {
-                        lease: id,
-                        is_free: false,
-                    },
-                );
-                is_first.send_replace(true);
-                pending().await
-            };
+            let id = self.keys.grant(ttl, self.end()).await.ok()?;
+            *lease = Some(id);
+
             tokio::select! {
                 biased;
                 expired = self.keep_alive(id) => expired.ok()?,
-                failed = in_line => return failed,
+                failed = self.hold_place(key, id, is_first) => return failed,
             }
-            // This process has stood still for the ttl of its place.
+
+            // This process has stood still for the ttl of its place, and takes a new one.
             self.forget(key, id);
         }
+    }
+
+    /// Creates a place with this etcd lease, and reports when it has become the first. Returns only after an error.
+    async fn hold_place(
+        &self,
+        key: &Arc<str>,
+        lease: i64,
+        is_first: &Sender<bool>,
+    ) -> Option<Infallible> {
+        let place = [place(key, lease).into()];
+        let created = self
+            .keys
+            .create(&place, &[], lease, None, &mut Tries::default(), self.end())
+            .await;
+        let Ok(Acquired::At(revision)) = created else {
+            return None;
+        };
+
+        self.advance(key, revision, is_first).await.ok()?;
+
+        let first = First {
+            lease,
+            is_free: false,
+        };
+        self.first().insert(Arc::clone(key), first);
+        is_first.send_replace(true);
+        pending().await
     }
 
     /// Resolves when all places are gone that were created before this revision.
@@ -177,6 +217,7 @@ impl Lines {
         let last_before = places(key).created_before(created);
         while let Some(ahead) = self.cluster.call(&last_before, self.end()).await?.kvs.pop() {
             is_first.send_replace(false);
+
             let deleted = watch(Arc::clone(&self.cluster), ahead.key.clone())
                 .any(|value| ready(value.is_none()));
             tokio::select! {
@@ -199,15 +240,13 @@ impl Lines {
 
     /// Keeps an etcd lease alive, and resolves if it has expired all the same.
     async fn keep_alive(&self, id: i64) -> Result<(), CallError> {
+        let request = LeaseKeepAliveRequest { id };
+
         loop {
             self.pause().await;
-            if self
-                .cluster
-                .call(&LeaseKeepAliveRequest { id }, self.end())
-                .await?
-                .ttl
-                <= 0
-            {
+
+            let reply = self.cluster.call(&request, self.end()).await?;
+            if reply.ttl <= 0 {
                 return Ok(());
             }
         }
@@ -217,6 +256,7 @@ impl Lines {
     async fn leave(&self, key: &str, lease: Option<i64>) {
         let Some(id) = lease else { return };
         self.forget(key, id);
+
         // After an error the place expires.
         let _ = self
             .cluster
@@ -266,14 +306,14 @@ fn places(key: &str) -> RangeRequest {
     RangeRequest::with_prefix(&[key, MARKER].concat(), 1)
 }
 
-/// Follows the key, so that a right to a prefix covers the places. With a slash, `etcdctl lock` would wait for them.
+/// Follows the key, so that a permission for a prefix covers the places. With a slash, `etcdctl lock` would wait for them.
 const MARKER: &str = ":redlock-waiter:";
 
 /// How long the place of a waiter stays after it has crashed or is frozen.
 const PLACE_TTL: Duration = Duration::from_secs(3);
 
 /// How long an acquire leaves a free key to the line.
-const LONGEST_YIELD: Duration = Duration::from_millis(250);
+const MAX_YIELD: Duration = Duration::from_millis(250);
 
 /// The time for one request. It outlasts an election.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -99,10 +99,12 @@ impl EtcdNode {
         if endpoints.is_empty() {
             return Err(invalid("etcd", "no member is named"));
         }
+
         let auth = self.user.map(|(name, password)| Auth::new(name, password));
         Ok(Cluster::new(runtime.clone(), endpoints, auth))
     }
 
+    /// Parses the address of a member. Its errors do not show a password.
     fn endpoint(&self, member: &str) -> Result<Endpoint, ConfigError> {
         let (scheme, address) = member.split_once("://").unwrap_or(("http", member));
         if let Some((_, address)) = address.rsplit_once('@') {
@@ -111,6 +113,7 @@ impl EtcdNode {
                 "give the user and the password with EtcdNode::user",
             ));
         }
+
         let url = match scheme {
             "http" | "https" => format!("{scheme}://{address}"),
             _ => {
@@ -125,6 +128,7 @@ impl EtcdNode {
         if endpoint.uri().port().is_none() {
             return Err(invalid(address, "the port is missing"));
         }
+
         if scheme == "https" {
             #[cfg(feature = "tls")]
             return self
@@ -206,9 +210,7 @@ mod tests {
         assert!(error(&["redis://a:2379"]).contains("http://"));
         assert!(error(&["a"]).contains("port"));
         let error = error(&["http://locker:secret@a:2379"]);
-        assert!(
-            error.contains("EtcdNode::user") && !error.contains("secret"),
-            "{error}"
-        );
+        assert!(error.contains("EtcdNode::user"), "{error}");
+        assert!(!error.contains("secret"), "{error}");
     }
 }

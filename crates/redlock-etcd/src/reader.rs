@@ -5,9 +5,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use redlock_driver::{Cause, CauseKind, Fault, cooperative};
+use redlock_driver::{Cause, CauseKind, Fault, Instant, cooperative};
 
-use crate::api::{KeyValue, LeaseTimeToLiveRequest, RangeRequest};
+use crate::api::{KeepsKeys, KeyValue, LeaseTimeToLiveRequest, RangeRequest};
 use crate::cluster::{Cluster, Tries};
 use crate::keys::transaction;
 use crate::line::is_place;
@@ -50,36 +50,31 @@ impl KeyReader {
         cooperative(pin!(self.read_key(resource, limit))).await
     }
 
+    async fn call<C: KeepsKeys>(&self, request: &C, end: Instant) -> Result<C::Reply, Cause> {
+        let reply = self.cluster.call(request, end).await;
+        reply.map_err(|error| error.cause)
+    }
+
+    /// Reads a key, and then the time that its etcd lease has left.
     async fn read_key(&self, resource: &str, limit: Duration) -> Result<Option<HeldKey>, Cause> {
-        let (range, end) = (
-            RangeRequest::of(resource.as_bytes()),
-            self.cluster.after(limit),
-        );
+        let range = RangeRequest::of(resource.as_bytes());
+        let end = self.cluster.after(limit);
+
         let mut reads = 0;
-        while let Some(key) = self
-            .cluster
-            .call(&range, end)
-            .await
-            .map_err(|error| error.cause)?
-            .kvs
-            .pop()
-        {
+        while let Some(key) = self.call(&range, end).await?.kvs.pop() {
             if key.lease == 0 {
                 return Ok(Some(HeldKey {
                     value: key.value,
                     expires_in: None,
                 }));
             }
+
             let time = LeaseTimeToLiveRequest { id: key.lease };
-            let left = self
-                .cluster
-                .call(&time, end)
-                .await
-                .map_err(|error| error.cause)?
-                .ttl;
+            let left = self.call(&time, end).await?.ttl;
             reads += 1;
-            // Negative if that etcd lease has ended since. An extension ends it too, and the key stays.
-            if left >= 0 || reads == MOST_READS {
+
+            // The time is negative if that etcd lease has ended since. An extension ends it too and keeps the key, which is therefore read again.
+            if left >= 0 || reads == MAX_READS {
                 let left = Duration::from_secs(u64::try_from(left).unwrap_or(0));
                 return Ok(Some(HeldKey {
                     value: key.value,
@@ -87,6 +82,7 @@ impl KeyReader {
                 }));
             }
         }
+
         Ok(None)
     }
 
@@ -98,24 +94,25 @@ impl KeyReader {
         from: Option<&[u8]>,
         limit: Duration,
     ) -> Result<KeyPage, Cause> {
-        let mut range = RangeRequest::with_prefix(prefix, PAGE);
-        range.key = from.map_or(range.key, <[u8]>::to_vec);
-        let reply = self
-            .cluster
-            .call(&range, self.cluster.after(limit))
-            .await
-            .map_err(|error| error.cause)?;
-        let next = reply
-            .kvs
-            .last()
-            .filter(|_| reply.more)
-            .map(|last| [&last.key[..], &[0]].concat());
+        let mut range = RangeRequest::with_prefix(prefix, MAX_PAGE_KEYS);
+        if let Some(from) = from {
+            range.key = from.to_vec();
+        }
+        let reply = self.call(&range, self.cluster.after(limit)).await?;
+
+        let next = match reply.kvs.last() {
+            // Appending a zero byte gives the smallest key after the last one.
+            Some(last) if reply.more => Some([&last.key[..], &[0]].concat()),
+            _ => None,
+        };
+
         let with_lease = reply.kvs.iter().filter(|found| found.lease != 0);
         let mut keys: Vec<_> = with_lease.map(|found| found.key.clone()).collect();
         if keys.is_empty() {
             // etcd 3.7 reports no lease in a range of keys only. With their values, a page could have gigabytes.
             keys = self.find_expiring(&reply.kvs, limit).await?;
         }
+
         keys.retain(|key| !is_place(key));
         Ok(KeyPage { keys, next })
     }
@@ -127,35 +124,43 @@ impl KeyReader {
         keys: &[KeyValue],
         limit: Duration,
     ) -> Result<Vec<Vec<u8>>, Cause> {
-        let (mut parts, mut expiring) = (vec![keys], Vec::new());
+        let mut parts = vec![keys];
+        let mut expiring = Vec::new();
+
         while !parts.is_empty() {
-            let asked = parts.split_off(parts.len().saturating_sub(QUESTIONS_AT_ONCE));
+            let asked = parts.split_off(parts.len().saturating_sub(MAX_CONCURRENT_REQUESTS));
             let replies =
                 try_join_all(asked.iter().map(|part| self.has_lease(part, limit))).await?;
+
             for (part, has_lease) in asked.into_iter().zip(replies) {
+                if !has_lease {
+                    continue;
+                }
+
                 match part {
-                    _ if !has_lease => {}
                     [only] => expiring.push(only.key.clone()),
                     _ => parts.extend(part.chunks(part.len().div_ceil(2))),
                 }
             }
         }
+
         expiring.sort_unstable();
         Ok(expiring)
     }
 
+    /// Asks whether any of these consecutive keys has an etcd lease.
     async fn has_lease(&self, keys: &[KeyValue], limit: Duration) -> Result<bool, Cause> {
         let Some((first, last)) = keys.first().zip(keys.last()) else {
             return Ok(false);
         };
-        let (question, end) = (
-            transaction::none_expires(&first.key, &last.key),
-            self.cluster.after(limit),
-        );
+
+        let question = transaction::none_expires(&first.key, &last.key);
+        let end = self.cluster.after(limit);
         let reply = self
             .cluster
             .change(&question, &mut Tries::default(), end)
             .await;
+
         reply
             .map(|reply| !reply.succeeded)
             .map_err(|error| error.cause)
@@ -170,31 +175,30 @@ impl KeyReader {
         value: &[u8],
         limit: Duration,
     ) -> Result<bool, Fault> {
-        let (delete, mut tries) = (
-            transaction::delete([resource.as_bytes()], value),
-            Tries::default(),
-        );
-        match self
-            .cluster
-            .change(&delete, &mut tries, self.cluster.after(limit))
-            .await
-        {
-            Ok(reply) if reply.succeeded || !tries.may_be_executed() => Ok(reply.succeeded),
+        let delete = transaction::delete([resource.as_bytes()], value);
+        let mut tries = Tries::default();
+        let end = self.cluster.after(limit);
+
+        match self.cluster.change(&delete, &mut tries, end).await {
+            Ok(reply) if reply.succeeded => Ok(true),
             // Another try may have deleted the key.
-            Ok(_) => Err(Fault::Unknown(Cause::new(CauseKind::Disconnected))),
+            Ok(_) if tries.may_be_executed() => {
+                Err(Fault::Unknown(Cause::new(CauseKind::Disconnected)))
+            }
+            Ok(_) => Ok(false),
             Err(error) => Err(tries.into_fault(error.cause)),
         }
     }
 }
 
 /// How often a key is read whose etcd lease ends each time. After that its time left counts as zero.
-const MOST_READS: usize = 5;
+const MAX_READS: usize = 5;
 
 /// How many keys one request lists.
-const PAGE: i64 = 2_000;
+const MAX_PAGE_KEYS: i64 = 2_000;
 
 /// For how many parts of a page etcd is asked at the same time whether they have a lease.
-const QUESTIONS_AT_ONCE: usize = 32;
+const MAX_CONCURRENT_REQUESTS: usize = 32;
 
 impl fmt::Debug for KeyReader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

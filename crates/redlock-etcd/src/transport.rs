@@ -1,4 +1,6 @@
 //! Executes the commands of leases on a cluster.
+//!
+//! A lease speaks the commands of Redis. This module turns them into steps on the keys of etcd, and their results into the replies that Redis would give.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -14,7 +16,7 @@ use redlock_driver::{
 use tokio::runtime::Handle;
 
 use crate::check::check;
-use crate::cluster::{Cluster, Tries};
+use crate::cluster::{CallError, Cluster, Tries};
 use crate::keys::{Acquired, Extensions, Keys, Release, Releases};
 use crate::line::Lines;
 use crate::watch::watch;
@@ -35,6 +37,7 @@ impl EtcdTransport {
         let keys = Arc::new(Keys::new(Arc::clone(&cluster)));
         let releases = Arc::new(Releases::new(cluster.runtime().clone(), Arc::clone(&keys)));
         let lines = Arc::new(Lines::new(Arc::clone(&cluster), Arc::clone(&keys)));
+
         Self {
             cluster,
             keys,
@@ -44,6 +47,7 @@ impl EtcdTransport {
         }
     }
 
+    /// Returns the future that executes a command. With `delayed`, the command is a release that leaves the keys until the minimum time of the lease is over.
     fn execute(
         &self,
         command: &Command,
@@ -54,6 +58,7 @@ impl EtcdTransport {
         let token = command.intent.token();
         let value = StoredValue::held(token, holder.map(Arc::as_ref));
         let resources = Resources::from(extras.keys(command));
+
         match command.intent {
             Intent::SetNxPx { ttl, .. } | Intent::FencedAcquire { ttl, .. } => {
                 self.acquire(command, resources, value, ttl)
@@ -68,15 +73,14 @@ impl EtcdTransport {
                     holder: holder.cloned(),
                     delayed,
                 };
-                Box::pin(
-                    Arc::clone(&self.releases)
-                        .send(release, self.before(command.deadline))
-                        .map_ok(yes_or_no),
-                )
+                let end = self.before(command.deadline);
+                let released = Arc::clone(&self.releases).send(release, end);
+                Box::pin(released.map_ok(yes_or_no))
             }
         }
     }
 
+    /// Returns the future that sets the keys if all are free.
     fn acquire(
         &self,
         command: &Command,
@@ -84,71 +88,68 @@ impl EtcdTransport {
         value: StoredValue,
         ttl: Ttl,
     ) -> Execution {
-        let (
-            Self {
-                cluster,
-                keys,
-                releases,
-                lines,
-                ..
-            },
-            end,
-        ) = (self.clone(), self.before(command.deadline));
-        let (token, is_fenced) = (
-            command.intent.token(),
-            matches!(command.intent, Intent::FencedAcquire { .. }),
-        );
+        let this = self.clone();
+        let end = self.before(command.deadline);
+        let token = command.intent.token();
+        let is_fenced = matches!(command.intent, Intent::FencedAcquire { .. });
+
         Box::pin(async move {
-            // A read is faster than a write, and would find the key of a lease that this manager has just ended.
-            let third = end.saturating_since(cluster.runtime().now()) / 3;
-            cluster
-                .until(cluster.after(third), releases.finished(&resources))
-                .await;
+            this.wait_for_releases(&resources, end).await;
+
             let mut tries = Tries::default();
-            let (taken, place) = match &*resources {
-                [key] => (
-                    lines
-                        .is_taken(key, end)
-                        .await
-                        .map(|taken| taken.then_some(0)),
-                    lines.first_place(key),
-                ),
-                // Their transaction may have no room for a place, which then goes when the caller leaves the line.
-                several => (keys.first_taken(several, end).await, None),
-            };
-            let acquired = match taken.transpose() {
-                Some(taken) => taken.map(Acquired::Taken),
-                None => {
-                    keys.acquire(
-                        &resources,
-                        value.as_bytes(),
-                        ttl,
-                        place.as_deref(),
-                        &mut tries,
-                        end,
-                    )
-                    .await
-                }
-            };
+            let acquired = this
+                .read_and_acquire(&resources, value.as_bytes(), ttl, &mut tries, end)
+                .await;
             if !tries.may_be_executed() {
-                releases.on_refused(token);
+                // Nothing was stored, so the release that follows needs no write.
+                this.releases.on_refused(token);
             }
-            Ok(
-                match acquired.map_err(|error| tries.into_fault(error.cause))? {
-                    // The revision grows with each change of the database, so it needs no counter.
-                    Acquired::At(revision) if is_fenced => Reply::Int(revision),
-                    Acquired::At(_) => Reply::Ok,
-                    // As `Reply::taken_key` reads it, so that the caller waits for this key.
-                    Acquired::Taken(index) if resources.len() > 1 => {
-                        Reply::Array([Reply::Int(i64::try_from(index + 1).unwrap_or(1))].into())
-                    }
-                    Acquired::Taken(_) if is_fenced => Reply::Int(0),
-                    Acquired::Taken(_) => Reply::Nil,
-                },
-            )
+
+            match acquired {
+                Ok(acquired) => Ok(acquire_reply(acquired, resources.len(), is_fenced)),
+                Err(error) => Err(tries.into_fault(error.cause)),
+            }
         })
     }
 
+    /// Waits for this manager's releases of the keys, for a third of the time at most. A read is faster than a write, and would find the key of a lease that has just ended.
+    async fn wait_for_releases(&self, resources: &[Arc<str>], end: Instant) {
+        let third = end.saturating_since(self.cluster.runtime().now()) / 3;
+        let finished = self.releases.finished(resources);
+        self.cluster
+            .until(self.cluster.after(third), finished)
+            .await;
+    }
+
+    /// Sets the keys if all are free. It reads them first, so that a refusal costs no write.
+    async fn read_and_acquire(
+        &self,
+        resources: &[Arc<str>],
+        value: &[u8],
+        ttl: Ttl,
+        tries: &mut Tries,
+        end: Instant,
+    ) -> Result<Acquired, CallError> {
+        // The transaction also deletes the caller's place in the waiting line.
+        let place = if let [key] = resources {
+            if self.lines.check_taken(key, end).await? {
+                return Ok(Acquired::Taken(0));
+            }
+            self.lines.first_place(key)
+        } else {
+            if let Some(index) = self.keys.first_taken(resources, end).await? {
+                return Ok(Acquired::Taken(index));
+            }
+            // With several keys it may have no room for that. The place then goes when the caller leaves the line.
+            None
+        };
+
+        self.keys
+            .acquire(resources, value, ttl, place.as_deref(), tries, end)
+            .await
+    }
+
+    /// Returns the future that gives the keys this ttl if all have the value.
     fn extend(
         &self,
         command: &Command,
@@ -156,11 +157,14 @@ impl EtcdTransport {
         value: StoredValue,
         ttl: Ttl,
     ) -> Execution {
-        let (keys, end) = (Arc::clone(&self.keys), self.before(command.deadline));
-        // Not in the task, because tasks may start in any order.
+        let keys = Arc::clone(&self.keys);
+        let end = self.before(command.deadline);
+
+        // A delayed extension must not shorten a later one. Tasks may start in any order, so their order is noted here and not in the future.
         let extension = self
             .extensions
             .begin(&command.key, command.intent.token(), ttl);
+
         Box::pin(async move {
             let mut tries = Tries::default();
             let extended = keys
@@ -212,7 +216,8 @@ impl Transport for EtcdTransport {
         &self,
         key: &Arc<str>,
     ) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
-        let (lines, key) = (Arc::clone(&self.lines), Arc::clone(key));
+        let lines = Arc::clone(&self.lines);
+        let key = Arc::clone(key);
         let values = watch(Arc::clone(&self.cluster), key.as_bytes().to_vec());
         Some(values.inspect(move |value| lines.on_watched(&key, value.is_none())))
     }
@@ -235,16 +240,16 @@ impl Transport for EtcdTransport {
         in_task(self.execute(command, extras, release, Some(holder)))
     }
 
+    /// Reads the value of a key, and replies as `GET` does.
     fn read_key(
         &self,
         key: &Arc<str>,
         deadline: Instant,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
-        let (keys, key, end) = (
-            Arc::clone(&self.keys),
-            Arc::clone(key),
-            self.before(deadline),
-        );
+        let keys = Arc::clone(&self.keys);
+        let key = Arc::clone(key);
+        let end = self.before(deadline);
+
         async move {
             let found = keys
                 .read(key.as_bytes(), end)
@@ -295,6 +300,22 @@ async fn in_task(execution: Execution) -> Result<Reply, Fault> {
         .spawn(execution)
         .await
         .unwrap_or_else(|_| Err(Fault::Unknown(closed())))
+}
+
+/// Returns what Redis would reply to an acquire of this many resources.
+fn acquire_reply(acquired: Acquired, resources: usize, is_fenced: bool) -> Reply {
+    match acquired {
+        // The revision grows with each change of the database, so fencing needs no counter.
+        Acquired::At(revision) if is_fenced => Reply::Int(revision),
+        Acquired::At(_) => Reply::Ok,
+        // As `Reply::taken_key` reads it, so that the caller waits for this key.
+        Acquired::Taken(index) if resources > 1 => {
+            let position = i64::try_from(index + 1).unwrap_or(1);
+            Reply::Array([Reply::Int(position)].into())
+        }
+        Acquired::Taken(_) if is_fenced => Reply::Int(0),
+        Acquired::Taken(_) => Reply::Nil,
+    }
 }
 
 fn yes_or_no(yes: bool) -> Reply {

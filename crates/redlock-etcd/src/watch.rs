@@ -19,35 +19,45 @@ pub(crate) fn watch(
     cluster: Arc<Cluster>,
     key: Vec<u8>,
 ) -> impl Stream<Item = Option<Vec<u8>>> + Send + 'static {
-    let values = async move {
-        let end = cluster.after(TIMEOUT);
-        let responses = cluster
-            .until(end, cluster.watch(key.clone(), end))
-            .await?
-            .ok()?;
-        let mut responses = responses
-            .take_while(|response| ready(matches!(response, Ok(response) if !response.canceled)));
-        cluster.until(end, responses.next()).await??.ok()?;
-        let reply = cluster.call(&RangeRequest::of(&key), end).await.ok()?;
-        let (read_at, value) = (
-            reply.header?.revision,
-            reply.kvs.into_iter().next().map(|found| found.value),
-        );
-        let events = responses
-            .flat_map(|response| {
-                stream::iter(response.map(|response| response.events).unwrap_or_default())
-            })
-            .filter(move |event| {
-                ready(
-                    event
-                        .kv
-                        .as_ref()
-                        .is_some_and(|kv| kv.mod_revision > read_at),
-                )
-            });
-        Some(stream::once(ready(value)).chain(events.map(value_after)))
+    // A watch that cannot begin is an empty stream.
+    stream::once(begin(cluster, key))
+        .filter_map(ready)
+        .flatten()
+}
+
+/// Creates the watch, reads the key, and returns the stream of its values. `None` after an error.
+async fn begin(
+    cluster: Arc<Cluster>,
+    key: Vec<u8>,
+) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
+    let end = cluster.after(TIMEOUT);
+    let opened = cluster.until(end, cluster.watch(key.clone(), end)).await?;
+    let mut responses = opened
+        .ok()?
+        .take_while(|response| ready(matches!(response, Ok(response) if !response.canceled)));
+
+    // The first response confirms that the watch is created.
+    let Some(Ok(_)) = cluster.until(end, responses.next()).await? else {
+        return None;
     };
-    stream::once(values).filter_map(ready).flatten()
+
+    let reply = cluster.call(&RangeRequest::of(&key), end).await.ok()?;
+    let read_at = reply.header?.revision;
+    let first_value = reply.kvs.into_iter().next().map(|found| found.value);
+
+    // The read has seen the changes up to its revision.
+    let later_values = responses
+        .map(|response| response.map(|response| response.events).unwrap_or_default())
+        .flat_map(stream::iter)
+        .filter(move |event| ready(is_after(event, read_at)))
+        .map(value_after);
+
+    Some(stream::once(ready(first_value)).chain(later_values))
+}
+
+fn is_after(event: &Event, revision: i64) -> bool {
+    let changed = event.kv.as_ref();
+    changed.is_some_and(|key| key.mod_revision > revision)
 }
 
 fn value_after(event: Event) -> Option<Vec<u8>> {

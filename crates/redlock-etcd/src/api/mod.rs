@@ -116,6 +116,7 @@ pub(crate) async fn call<C: Call>(
         let _ = replies.message().await;
         return Ok(reply);
     }
+
     let mut client = Grpc::new(channel);
     ready(&mut client).await?;
     let path = PathAndQuery::from_static(C::PATH);
@@ -143,6 +144,8 @@ pub(crate) async fn watch(
     };
     let (open, responses) =
         open_stream(channel, "/etcdserverpb.Watch/Watch", create, token).await?;
+
+    // The closure keeps the sender, and with it the watch, for as long as the stream exists.
     Ok(Box::pin(responses.inspect(move |_| {
         let _owned_by_the_stream = &open;
     })))
@@ -159,21 +162,18 @@ async fn open_stream<T: Message + 'static, R: Message + Default + 'static>(
 ) -> Result<(oneshot::Sender<()>, Streaming<R>), Status> {
     let mut client = Grpc::new(channel);
     ready(&mut client).await?;
+
     let (open, dropped) = oneshot::channel();
     let requests = stream::iter([request])
         .chain(stream::pending())
         .take_until(dropped);
-    let (path, codec) = (
-        PathAndQuery::from_static(path),
-        ProstCodec::<T, R>::default(),
-    );
-    Ok((
-        open,
-        client
-            .streaming(with_metadata(requests, token), path, codec)
-            .await?
-            .into_inner(),
-    ))
+
+    let request = with_metadata(requests, token);
+    let path = PathAndQuery::from_static(path);
+    let codec = ProstCodec::<T, R>::default();
+    let responses = client.streaming(request, path, codec).await?;
+
+    Ok((open, responses.into_inner()))
 }
 
 async fn ready(client: &mut Grpc<Channel>) -> Result<(), Status> {

@@ -37,7 +37,7 @@ impl Auth {
         }
     }
 
-    /// Returns the token, unless it is `silent`.
+    /// Returns the token, unless it is `silent`: one whose requests get no reply.
     pub(super) fn token(&self, silent: Option<&AuthToken>) -> Option<AuthToken> {
         self.state()
             .token
@@ -49,8 +49,11 @@ impl Auth {
     pub(super) fn on_login(&self, token: AuthToken) {
         let mut state = self.state();
         state.silent_since = None;
-        if state.token.replace(token).is_some() {
-            state.silent_tokens = MOST_DOUBLINGS.min(state.silent_tokens + 1);
+
+        // A token that etcd has refused is forgotten before the login, so this one was silent.
+        let replaced = state.token.replace(token);
+        if replaced.is_some() {
+            state.silent_tokens = MAX_DOUBLINGS.min(state.silent_tokens + 1);
         }
     }
 
@@ -62,10 +65,11 @@ impl Auth {
     /// Notes that a request has got a reply.
     pub(super) fn on_reply(&self) {
         let mut state = self.state();
-        (state.silent_since, state.silent_tokens) = (None, 0);
+        state.silent_since = None;
+        state.silent_tokens = 0;
     }
 
-    /// Resolves when a request that waits should get another token. Looks once in each `interval`.
+    /// Resolves when a request that waits should get another token. Checks once in each `interval`.
     ///
     /// A token names a raft index, and a member waits for that index before it accepts or refuses the token. The restore
     /// of a backup resets the index, so requests with an older token get no reply at all.
@@ -73,13 +77,17 @@ impl Auth {
         loop {
             let start = runtime.now();
             runtime.sleep_until(start.saturating_add(interval)).await;
+
             let mut state = self.state();
             if state.token.as_ref() != Some(token) {
+                // Another caller has replaced or forgotten the token.
                 return;
             }
+
             let since = *state.silent_since.get_or_insert(start);
             // The limit doubles, because logins would keep an overloaded cluster overloaded.
-            if runtime.now().saturating_since(since) >= SILENCE * (1 << state.silent_tokens) {
+            let limit = MAX_SILENCE * (1 << state.silent_tokens);
+            if runtime.now().saturating_since(since) >= limit {
                 return;
             }
         }
@@ -91,9 +99,9 @@ impl Auth {
 }
 
 /// How long all requests may stay without a reply before the token is replaced. Most elections are shorter.
-const SILENCE: Duration = Duration::from_secs(2);
+const MAX_SILENCE: Duration = Duration::from_secs(2);
 /// How often that time is doubled while the silence lasts, which gives 64 s at most.
-const MOST_DOUBLINGS: u32 = 5;
+const MAX_DOUBLINGS: u32 = 5;
 
 #[cfg(test)]
 mod tests {
@@ -101,10 +109,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn tokens_are_replaced_ever_more_rarely_until_a_reply() {
-        let (auth, runtime) = (
-            Auth::new("name".into(), "password".into()),
-            Tokio::default(),
-        );
+        let auth = Auth::new("name".into(), "password".into());
+        let runtime = Tokio::default();
+
         for (number, seconds) in [2, 4, 8, 16, 32, 64, 64, 2].into_iter().enumerate() {
             let token = Some(number.into());
             auth.on_login(token.clone());

@@ -32,8 +32,8 @@ impl Channels {
         let endpoints = endpoints.into_iter().map(|endpoint| {
             let endpoint = endpoint
                 .connect_timeout(DIAL_TIMEOUT)
-                .http2_keep_alive_interval(KEEP_ALIVE)
-                .keep_alive_timeout(KEEP_ALIVE);
+                .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+                .keep_alive_timeout(KEEP_ALIVE_INTERVAL);
             (endpoint, Connector::new(runtime.clone()))
         });
         Self {
@@ -42,16 +42,18 @@ impl Channels {
         }
     }
 
-    /// Returns the channels, which are as many as the members.
+    /// Returns the channels, which are as many as the members. Makes new ones at the first call, and if the last call was on another runtime.
     pub(crate) fn get(&self) -> Result<Arc<[Channel]>, CallError> {
-        let closed = || CallError::last(Cause::new(CauseKind::Closed));
+        let closed = || CallError::permanent(Cause::new(CauseKind::Closed));
         let runtime = Handle::try_current().map_err(|_| closed())?;
+
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         match &*state {
             State::Closed => return Err(closed()),
             State::Open(id, channels) if *id == runtime.id() => return Ok(Arc::clone(channels)),
             State::Open(..) | State::Unused => {}
         }
+
         let open = |(endpoint, connector): &(Endpoint, Connector)| {
             endpoint
                 .clone()
@@ -60,6 +62,7 @@ impl Channels {
         };
         let channels: Arc<[_]> = self.endpoints.iter().map(open).collect();
         *state = State::Open(runtime.id(), Arc::clone(&channels));
+
         Ok(channels)
     }
 
@@ -74,21 +77,23 @@ impl Channels {
         })
     }
 
-    /// Adds the step to a timeout, if all members are being connected to.
+    /// If all members are being connected to, adds the furthest step of that to a timeout.
     pub(crate) fn explain(&self, cause: Cause) -> Cause {
-        let steps: Option<Vec<_>> = self
-            .endpoints
-            .iter()
-            .map(|(_, connector)| connector.step())
-            .collect();
-        match steps
-            .into_iter()
-            .flatten()
-            .max()
-            .filter(|_| cause.kind() == CauseKind::Timeout)
-        {
+        if cause.kind() != CauseKind::Timeout {
+            return cause;
+        }
+
+        let mut steps = Vec::new();
+        for (_, connector) in &self.endpoints {
+            let Some(step) = connector.step() else {
+                return cause;
+            };
+            steps.push(step);
+        }
+
+        match steps.into_iter().max() {
+            Some(step) => Problem::StillConnecting.cause().waiting_for(Some(step)),
             None => cause,
-            step => Problem::StillConnecting.cause().waiting_for(step),
         }
     }
 
@@ -111,7 +116,11 @@ impl Channels {
 
     fn replace(&self, next: State) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let open = (!matches!(*state, State::Closed)).then(|| std::mem::replace(&mut *state, next));
+        if matches!(*state, State::Closed) {
+            return;
+        }
+
+        let open = std::mem::replace(&mut *state, next);
         // Channels are dropped outside the lock.
         drop(state);
         drop(open);
@@ -120,4 +129,4 @@ impl Channels {
 
 /// How often a connection with requests in flight is tested, and how long the reply may take. Without that, a member whose
 /// machine has disappeared is noticed after many minutes only. etcd closes connections that are tested every 5 s or more often.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);

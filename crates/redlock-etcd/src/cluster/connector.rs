@@ -22,6 +22,13 @@ pub(super) struct Connector {
     dns_failure: Arc<Mutex<Option<Cause>>>,
 }
 
+/// A new connection.
+struct Connected {
+    stream: TcpStream,
+    /// Why DNS gave no answer, if the addresses are those of an earlier look-up.
+    dns_failure: Option<Cause>,
+}
+
 impl Connector {
     pub(super) fn new(runtime: Tokio) -> Self {
         Self {
@@ -45,17 +52,26 @@ impl Connector {
             .clone()
     }
 
-    fn reach(&self, step: Option<ConnectStep>) {
+    fn set_step(&self, step: Option<ConnectStep>) {
         *self.step.lock().unwrap_or_else(PoisonError::into_inner) = step;
     }
 
-    async fn connect(&self, uri: &Uri) -> io::Result<(TcpStream, Option<Cause>)> {
+    fn set_dns_failure(&self, failure: Option<Cause>) {
+        *self
+            .dns_failure
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = failure;
+    }
+
+    /// Looks up the host, and connects to one of its addresses. Notes each step, for the errors of requests that time out meanwhile.
+    async fn connect(&self, uri: &Uri) -> io::Result<Connected> {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let look_up = self
             .runtime
             .look_up_host(host)
             .ok_or(io::ErrorKind::Unsupported)?;
-        self.reach(Some(ConnectStep::LookUp));
+
+        self.set_step(Some(ConnectStep::LookUp));
         let resolved = self.resolver.resolve(
             &self.runtime,
             (host, uri.port_u16().unwrap_or(0)),
@@ -63,8 +79,8 @@ impl Connector {
             true,
         );
         let resolved = resolved.await.map_err(io_error_with)?;
-        self.reach(Some(ConnectStep::Tcp));
-        // The system repeats a lost packet ever more rarely, so a new attempt finds a member that is back sooner.
+
+        self.set_step(Some(ConnectStep::Tcp));
         let attempts = happy_eyeballs(
             &self.runtime,
             resolved.addresses.into_iter().map(TcpStream::connect),
@@ -75,11 +91,16 @@ impl Connector {
                 ConnectStep::Tcp
             ))
         };
+        // The system repeats a lost packet ever more rarely. With a timeout, a new attempt finds a member that is back sooner.
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, attempts)
             .await
             .map_err(late)??;
         stream.set_nodelay(true)?;
-        Ok((stream, resolved.failure))
+
+        Ok(Connected {
+            stream,
+            dns_failure: resolved.failure,
+        })
     }
 }
 
@@ -92,19 +113,23 @@ impl tower_service::Service<Uri> for Connector {
         Poll::Ready(Ok(()))
     }
 
+    /// Connects, and remembers whether DNS has answered for that connection.
     fn call(&mut self, uri: Uri) -> Self::Future {
         let this = self.clone();
         Box::pin(async move {
             let connected = this.connect(&uri).await;
-            this.reach(None);
-            *this
-                .dns_failure
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner) = connected
-                .as_ref()
-                .ok()
-                .and_then(|(_, failure)| failure.clone());
-            connected.map(|(stream, _)| TokioIo::new(stream))
+            this.set_step(None);
+
+            match connected {
+                Ok(connected) => {
+                    this.set_dns_failure(connected.dns_failure);
+                    Ok(TokioIo::new(connected.stream))
+                }
+                Err(error) => {
+                    this.set_dns_failure(None);
+                    Err(error)
+                }
+            }
         })
     }
 }

@@ -35,7 +35,7 @@ enum Effect {
 
 impl CallError {
     /// Makes an error after which the call is not made again.
-    pub(crate) const fn last(cause: Cause) -> Self {
+    pub(crate) const fn permanent(cause: Cause) -> Self {
         Self {
             cause,
             is_final: true,
@@ -43,7 +43,7 @@ impl CallError {
     }
 
     /// Makes an error after which the same call may succeed.
-    pub(crate) const fn passing(cause: Cause) -> Self {
+    pub(crate) const fn transient(cause: Cause) -> Self {
         Self {
             cause,
             is_final: false,
@@ -51,7 +51,7 @@ impl CallError {
     }
 
     pub(super) fn timeout() -> Self {
-        Self::passing(Cause::new(CauseKind::Timeout))
+        Self::transient(Cause::new(CauseKind::Timeout))
     }
 
     /// Whether the text of the server contains these words.
@@ -98,49 +98,59 @@ impl From<TryError> for CallError {
 }
 
 impl From<Status> for TryError {
+    /// Classifies an error by where it has happened: in connecting, on the connection, or in etcd.
     fn from(status: Status) -> Self {
-        let (message, code) = (status.message(), status.code());
         if let Some(error) = connect_error(&status) {
-            if let Some(cause) = innermost(error).downcast_ref().and_then(io_cause) {
-                return Self::new(cause, Effect::None);
-            }
-            let kind = if is_refusal(error) {
-                CauseKind::Rejected
-            } else {
-                CauseKind::Unreachable
-            };
-            return Self::new(
-                Cause::with_detail(kind, innermost(error).to_string()),
-                Effect::None,
-            );
+            return Self::new(connect_cause(error), Effect::None);
         }
+
+        // A status that etcd has replied has no source.
         if let Some(error) = status.source() {
-            let detail = innermost(error).to_string();
-            return Self::new(
-                Cause::with_detail(CauseKind::Disconnected, detail),
-                Effect::Unknown,
-            );
+            let cause = Cause::with_detail(CauseKind::Disconnected, innermost(error).to_string());
+            return Self::new(cause, Effect::Unknown);
         }
-        let cause = Cause::with_detail(CauseKind::Server, message);
-        let says = |texts: &[&str]| texts.iter().any(|words| message.contains(words));
-        let effect = match code {
-            _ if says(ABOUT_MEMBER) => Effect::None,
-            // etcd checks all of this before it changes anything.
-            Code::NotFound
-            | Code::AlreadyExists
-            | Code::FailedPrecondition
-            | Code::OutOfRange
-            | Code::InvalidArgument
-            | Code::PermissionDenied
-            | Code::Unauthenticated
-            | Code::Unimplemented => Effect::Refused,
-            // etcd also replies this to the request that has filled the database, after executing it.
-            Code::ResourceExhausted => Effect::UnknownAndFinal,
-            // etcd's grpc-proxy passes on the text without the code. It may have sent the request more than once.
-            Code::Unknown if says(ABOUT_TOKEN) || says(ABOUT_REQUEST) => Effect::UnknownAndFinal,
-            _ => Effect::Unknown,
-        };
-        Self::new(cause, effect)
+
+        let cause = Cause::with_detail(CauseKind::Server, status.message());
+        Self::new(cause, effect_of_reply(&status))
+    }
+}
+
+/// Returns why an attempt to connect has failed.
+fn connect_cause(error: &(dyn Error + 'static)) -> Cause {
+    if let Some(cause) = innermost(error).downcast_ref().and_then(io_cause) {
+        return cause;
+    }
+
+    let kind = if is_refusal(error) {
+        CauseKind::Rejected
+    } else {
+        CauseKind::Unreachable
+    };
+    Cause::with_detail(kind, innermost(error).to_string())
+}
+
+/// Returns what a request has done to which etcd has replied with this error.
+fn effect_of_reply(status: &Status) -> Effect {
+    let says = |texts: &[&str]| texts.iter().any(|words| status.message().contains(words));
+    if says(ABOUT_MEMBER) {
+        return Effect::None;
+    }
+
+    match status.code() {
+        // etcd checks all of this before it changes anything.
+        Code::NotFound
+        | Code::AlreadyExists
+        | Code::FailedPrecondition
+        | Code::OutOfRange
+        | Code::InvalidArgument
+        | Code::PermissionDenied
+        | Code::Unauthenticated
+        | Code::Unimplemented => Effect::Refused,
+        // etcd also replies this to the request that has filled the database, after executing it.
+        Code::ResourceExhausted => Effect::UnknownAndFinal,
+        // etcd's grpc-proxy passes on the text without the code. It may have sent the request more than once.
+        Code::Unknown if says(ABOUT_TOKEN) || says(ABOUT_REQUEST) => Effect::UnknownAndFinal,
+        _ => Effect::Unknown,
     }
 }
 

@@ -44,9 +44,9 @@ impl Logins {
         }
     }
 
-    /// Returns the first token that any member gives, or the error of this one, which is known to run at `now`.
+    /// Waits for the logins at all members, and returns the first token or final error. A transient error is returned only if it comes from `member`.
     ///
-    /// It gets a login only if no member that runs has one, or an urgent one is late.
+    /// The caller has seen `member` run at `now`. It gets a login only if no member that runs has one, or an urgent one is late.
     /// If the future is dropped, the login goes on.
     pub(super) async fn ask(
         &self,
@@ -56,16 +56,25 @@ impl Logins {
     ) -> Result<AuthToken, TryError> {
         loop {
             let logins = self.send_if_due(member, channel, now);
-            let (reply, at, _) = select_all(logins.iter().map(|login| login.reply.clone())).await;
-            if reply.as_ref().err().is_none_or(TryError::is_final) {
-                self.is_urgent.fetch_or(reply.is_ok(), Ordering::Relaxed);
+            let replies = logins.iter().map(|login| login.reply.clone());
+            let (reply, index, _) = select_all(replies).await;
+
+            let error = match reply {
+                Ok(token) => {
+                    self.is_urgent.store(true, Ordering::Relaxed);
+                    self.clear();
+                    return Ok(token);
+                }
+                Err(error) => error,
+            };
+            if error.is_final() {
                 self.clear();
-                return reply;
+                return Err(error);
             }
-            self.sent()
-                .retain(|login| !matches!(login.reply.peek(), Some(Err(_))));
-            if logins[at].member == member {
-                return reply;
+
+            self.sent().retain(|login| !login.has_failed());
+            if logins[index].member == member {
+                return Err(error);
             }
         }
     }
@@ -75,23 +84,21 @@ impl Logins {
         self.sent().clear();
     }
 
-    /// Returns the logins to wait for, which are at least one.
+    /// Sends a login to `member` if it has none and all others are late. Returns the logins to wait for, which are at least one.
     fn send_if_due(&self, member: usize, channel: &Channel, now: Instant) -> Vec<Login> {
         let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
         let mut sent = self.sent();
         sent.retain(|login| {
             login.runtime == runtime && now.saturating_since(login.sent_at) < LIFETIME
         });
+
+        let is_late = |login: &Login| now.saturating_since(login.seen_at) >= LOGIN_TIMEOUT;
         if let Some(own) = sent.iter_mut().find(|login| login.member == member) {
-            // A member that runs may have passed the login to a leader that has died, and then says so only after 7 s.
+            // A member that runs gets more time, unless leases depend on the login: it may have passed it to a leader that has died, and then says so only after 7 s.
             if !self.is_urgent.load(Ordering::Relaxed) {
                 own.seen_at = now;
             }
-        } else if sent.len() < MOST_LOGINS
-            && sent
-                .iter()
-                .all(|login| now.saturating_since(login.seen_at) >= LOGIN_TIMEOUT)
-        {
+        } else if sent.len() < MAX_LOGINS && sent.iter().all(is_late) {
             let reply = log_in(channel.clone(), self.credentials.clone())
                 .boxed()
                 .shared();
@@ -103,11 +110,18 @@ impl Logins {
                 reply,
             });
         }
+
         sent.clone()
     }
 
     fn sent(&self) -> MutexGuard<'_, Vec<Login>> {
         self.sent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Login {
+    fn has_failed(&self) -> bool {
+        matches!(self.reply.peek(), Some(Err(_)))
     }
 }
 
@@ -127,7 +141,7 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// If two members fall silent after their logins, they are probably overloaded. A third login would add to that.
-const MOST_LOGINS: usize = 2;
+const MAX_LOGINS: usize = 2;
 
 /// When a login is given up.
 const LIFETIME: Duration = Duration::from_secs(30);

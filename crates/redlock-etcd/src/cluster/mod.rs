@@ -1,4 +1,6 @@
 //! Sends requests to the members of a cluster until one has replied.
+//!
+//! `end` is the deadline of a call. A *token* is what etcd gives a user at a login. [`Tries`] records whether a request may have been executed.
 
 mod auth;
 mod channels;
@@ -91,23 +93,26 @@ impl Cluster {
         if id == self.id.load(Ordering::Relaxed) {
             return Ok(());
         }
+
         let Some(cause) = self.channels.dns_failure() else {
             self.id.store(id, Ordering::Relaxed);
             return Ok(());
         };
+
         let next = (self.current.load(Ordering::Relaxed) + 1) % self.channels.get()?.len();
         self.current.store(next, Ordering::Relaxed);
         self.channels.reopen();
-        Err(CallError::passing(cause))
+        Err(CallError::transient(cause))
     }
 
     /// Watches a key at the member that has replied last.
     pub(crate) async fn watch(&self, key: Vec<u8>, end: Instant) -> Result<Watch, CallError> {
-        let (channels, token) = (self.channels.get()?, self.token(end).await?);
-        let member = self.current.load(Ordering::Relaxed);
-        Ok(api::watch(channels[member].clone(), key, token)
-            .await
-            .map_err(TryError::from)?)
+        let channels = self.channels.get()?;
+        let token = self.token(end).await?;
+
+        let channel = channels[self.current.load(Ordering::Relaxed)].clone();
+        let watch = api::watch(channel, key, token).await;
+        Ok(watch.map_err(TryError::from)?)
     }
 
     /// Sends a request to each member, and returns the replies with the names of the members.
@@ -116,31 +121,41 @@ impl Cluster {
         request: &C,
         end: Instant,
     ) -> Result<Vec<(String, Result<C::Reply, CallError>)>, CallError> {
-        let (channels, token) = (self.channels.get()?, &self.token(end).await?);
-        let calls = channels
-            .iter()
-            .zip(self.channels.names())
-            .map(|(channel, name)| async move {
-                let call = |token| {
-                    api::call(channel.clone(), request.clone(), token)
-                        .map_err(|status| CallError::from(TryError::from(status)))
-                };
-                let reply = self.until(end, async {
-                    match (call(token.clone()).await, &self.auth) {
-                        // A token expires at each member that gets no requests.
-                        (Err(error), Some(auth)) if error.is_about_token() => {
-                            auth.forget(token);
-                            call(self.token(end).await?).await
-                        }
-                        (reply, _) => reply,
-                    }
-                });
-                (
-                    name,
-                    reply.await.unwrap_or_else(|| Err(CallError::timeout())),
-                )
-            });
-        Ok(join_all(calls).await)
+        let channels = self.channels.get()?;
+        let token = &self.token(end).await?;
+
+        let calls = channels.iter().map(|channel| async move {
+            let call = self.call_member(channel, request, token, end);
+            let reply = self.until(end, call).await;
+            reply.unwrap_or_else(|| Err(CallError::timeout()))
+        });
+        let replies = join_all(calls).await;
+
+        Ok(self.channels.names().zip(replies).collect())
+    }
+
+    /// Sends a request to one member, and once more with a new token if it refuses this one.
+    async fn call_member<C: KeepsKeys>(
+        &self,
+        channel: &Channel,
+        request: &C,
+        token: &AuthToken,
+        end: Instant,
+    ) -> Result<C::Reply, CallError> {
+        let call = |token| {
+            api::call(channel.clone(), request.clone(), token)
+                .map_err(|status| CallError::from(TryError::from(status)))
+        };
+
+        match (call(token.clone()).await, &self.auth) {
+            // A token expires at each member that gets no requests.
+            (Err(error), Some(auth)) if error.is_about_token() => {
+                auth.forget(token);
+                let new_token = self.token(end).await?;
+                call(new_token).await
+            }
+            (reply, _) => reply,
+        }
     }
 
     /// Does what [`change`](Self::change) does, for a request that changes no key.
@@ -156,6 +171,8 @@ impl Cluster {
     ///
     /// The request goes to one member after the other until one replies. So it must be a request that may be executed several
     /// times, and also after `end`.
+    ///
+    /// It starts over with a new token if etcd refuses the old one, but only once, and whenever a token gets no replies for too long.
     pub(crate) async fn change<C: Call>(
         &self,
         request: &C,
@@ -163,6 +180,7 @@ impl Cluster {
         end: Instant,
     ) -> Result<C::Reply, CallError> {
         let mut is_repeated = false;
+
         loop {
             let token = self.token(end).await?;
             let send = |_, channel| {
@@ -172,13 +190,11 @@ impl Cluster {
             let Some(auth) = &self.auth else {
                 return reply.await;
             };
+
+            // After the restore of a backup, requests with an older token get no reply at all.
             let replaced = async {
-                auth.silence(
-                    &token,
-                    &self.runtime,
-                    reply_timeout(self.runtime.now(), end),
-                )
-                .await;
+                let interval = reply_timeout(self.runtime.now(), end);
+                auth.silence(&token, &self.runtime, interval).await;
                 Box::pin(self.log_in(auth, Some(&token), end)).await
             };
             let reply = tokio::select! {
@@ -190,16 +206,17 @@ impl Cluster {
                     continue;
                 }
             };
+
             match reply {
                 Err(error) if error.is_about_token() => {
                     auth.forget(&token);
                     if is_repeated {
-                        return Err(CallError::passing(error.cause));
+                        return Err(CallError::transient(error.cause));
                     }
                     is_repeated = true;
                 }
+                // Neither a transient error nor a keep-alive, whose token etcd does not check, shows that the token works.
                 Err(error) if !error.is_final => return Err(error),
-                // etcd does not check the token of a keep-alive.
                 reply if C::IS_STREAM => return reply,
                 reply => {
                     auth.on_reply();
@@ -209,6 +226,7 @@ impl Cluster {
         }
     }
 
+    /// Returns the token for a request, and logs in if there is none.
     async fn token(&self, end: Instant) -> Result<AuthToken, CallError> {
         let Some(auth) = &self.auth else {
             return Ok(None);
@@ -219,7 +237,7 @@ impl Cluster {
         }
     }
 
-    /// Gets a new token. Other callers use a `silent` one until then, because it may be valid.
+    /// Gets a new token. `silent` is an old one whose requests get no reply. Other callers use that one meanwhile, because it may be valid.
     ///
     /// The future is large and rarely needed, so callers put it into a box.
     async fn log_in(
@@ -229,31 +247,19 @@ impl Cluster {
         end: Instant,
     ) -> Result<AuthToken, CallError> {
         let has_choice = self.channels.get()?.len() > 1;
-        let send = |member, channel: Channel| async move {
-            loop {
-                // This cheap request tells a busy member from a frozen one. Some versions refuse it without a token.
-                if has_choice
-                    && let Err(error) = api::call(channel.clone(), StatusRequest {}, None)
-                        .await
-                        .map_err(TryError::from)
-                    && error.is_about_member()
-                {
-                    return Err(error);
-                }
-                let login = auth.logins.ask(member, &channel, self.runtime.now());
-                if let Some(reply) = self.until(self.after(PROBE_INTERVAL), login).await {
-                    return reply;
-                }
-            }
-        };
+
         // The caller whose turn it is may have a later deadline.
         let _turn = self
             .until(end, auth.turn.acquire())
             .await
             .ok_or_else(CallError::timeout)?;
+
+        // The caller before this one may have logged in.
         if let Some(token) = auth.token(silent) {
             return Ok(token);
         }
+
+        let send = |member, channel| self.log_in_at(auth, member, channel, has_choice);
         let token = self
             .ask_members(send, false, |_| false, &mut Tries::default(), end)
             .await?;
@@ -261,7 +267,36 @@ impl Cluster {
         Ok(token)
     }
 
-    /// Calls `send` for one member after the other. See [`Call`] for `is_write` and `is_no`.
+    /// Waits for a login at one member. If there is a choice of members, it checks at intervals that this one runs, and fails if it does not.
+    async fn log_in_at(
+        &self,
+        auth: &Auth,
+        member: usize,
+        channel: Channel,
+        has_choice: bool,
+    ) -> Result<AuthToken, TryError> {
+        loop {
+            if has_choice {
+                // This cheap request tells a busy member from a frozen one. Some versions refuse it without a token, which also shows that the member runs.
+                let status = api::call(channel.clone(), StatusRequest {}, None).await;
+                if let Err(error) = status.map_err(TryError::from)
+                    && error.is_about_member()
+                {
+                    return Err(error);
+                }
+            }
+
+            // Dropping this future does not end the login, so the next round waits for the same one.
+            let login = auth.logins.ask(member, &channel, self.runtime.now());
+            if let Some(reply) = self.until(self.after(PROBE_INTERVAL), login).await {
+                return reply;
+            }
+        }
+    }
+
+    /// Calls `send` for one member after the other, at the times of a [`Schedule`], and returns the first reply. With `is_write`, a silent member gets the request again.
+    ///
+    /// `is_no` recognizes a *refusal*: a reply that nothing was changed. Its reason may be that another copy of the request was executed first. So it is returned only after the copies in flight have had a little time to succeed. No further copy is sent meanwhile.
     async fn ask_members<T, F: Future<Output = Result<T, TryError>>>(
         &self,
         send: impl Fn(usize, Channel) -> F,
@@ -274,13 +309,19 @@ impl Cluster {
         let first = self.current.load(Ordering::Relaxed);
         let mut schedule = Schedule::new(channels.len(), first, self.runtime.now(), end);
         let mut replies = FuturesUnordered::new();
-        // The reason for a no may be that another copy was executed first. So the others get a little time to say yes.
-        let mut no = None;
-        while no.is_none() || !replies.is_empty() {
+        let mut refusal = None;
+
+        while refusal.is_none() || !replies.is_empty() {
             let now = self.runtime.now();
-            let next = schedule.next().filter(|_| no.is_none());
+            if now >= end {
+                break;
+            }
+
+            let next = match refusal {
+                Some(_) => None,
+                None => schedule.next(),
+            };
             let wake_at = match next {
-                _ if now >= end => break,
                 Some((member, at)) if at <= now => {
                     let sent = tries.begin();
                     let call = send(member, channels[member].clone());
@@ -291,33 +332,38 @@ impl Cluster {
                 Some((_, at)) => at.min(end),
                 None => end,
             };
+
             let (member, sent, reply) = tokio::select! {
                 biased;
                 Some(replied) = replies.next() => replied,
                 () = self.runtime.sleep_until(wake_at) => continue,
             };
+
             match reply {
                 Ok(reply) => {
                     self.current.store(member, Ordering::Relaxed);
                     if !is_no(&reply) {
                         return Ok(reply);
                     }
+
                     tries.rule_out(sent);
-                    no = Some(reply);
+                    refusal = Some(reply);
                     end = end.min(self.runtime.now().saturating_add(schedule.reply_timeout()));
                 }
                 Err(error) => {
                     if !error.may_be_executed() {
                         tries.rule_out(sent);
                     }
+
                     let error = CallError::from(error);
                     if error.is_final {
-                        return no.ok_or(error);
+                        return refusal.ok_or(error);
                     }
                     schedule.on_error(member, error.cause, self.runtime.now());
                 }
             }
         }
-        no.ok_or_else(|| CallError::passing(self.channels.explain(schedule.into_cause())))
+
+        refusal.ok_or_else(|| CallError::transient(self.channels.explain(schedule.into_cause())))
     }
 }

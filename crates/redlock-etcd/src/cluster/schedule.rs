@@ -9,7 +9,9 @@ pub(super) struct Schedule {
     members: Vec<Member>,
     start: Instant,
     reply_timeout: Duration,
+    /// The member that is preferred for the next copy of the request.
     next: usize,
+    /// No member is asked before this time.
     send_at: Instant,
 }
 
@@ -21,16 +23,15 @@ struct Member {
 }
 
 impl Schedule {
+    /// Makes a schedule that begins at once, with the member `first`.
     pub(super) fn new(members: usize, first: usize, now: Instant, end: Instant) -> Self {
-        let members = vec![
-            Member {
-                free_at: Some(now),
-                cause: Cause::new(CauseKind::Timeout)
-            };
-            members
-        ];
+        let not_asked = Member {
+            free_at: Some(now),
+            cause: Cause::new(CauseKind::Timeout),
+        };
+
         Self {
-            members,
+            members: vec![not_asked; members],
             start: now,
             reply_timeout: reply_timeout(now, end),
             next: first,
@@ -65,7 +66,7 @@ impl Schedule {
     /// Notes that a member has failed. The next one is asked at once, and this one again after a pause.
     pub(super) fn on_error(&mut self, member: usize, cause: Cause, now: Instant) {
         self.members[member] = Member {
-            free_at: Some(now.saturating_add(PAUSE)),
+            free_at: Some(now.saturating_add(RETRY_INTERVAL)),
             cause,
         };
         self.send_at = now;
@@ -85,14 +86,14 @@ impl Schedule {
 
 /// Returns after how long a reply is late: a third of the time that the request has, within bounds.
 pub(super) fn reply_timeout(now: Instant, end: Instant) -> Duration {
-    (end.saturating_since(now) / 3).clamp(SHORTEST_REPLY_TIMEOUT, LONGEST_REPLY_TIMEOUT)
+    (end.saturating_since(now) / 3).clamp(MIN_REPLY_TIMEOUT, MAX_REPLY_TIMEOUT)
 }
 
-const LONGEST_REPLY_TIMEOUT: Duration = Duration::from_millis(500);
-const SHORTEST_REPLY_TIMEOUT: Duration = Duration::from_millis(1);
+const MAX_REPLY_TIMEOUT: Duration = Duration::from_millis(500);
+const MIN_REPLY_TIMEOUT: Duration = Duration::from_millis(1);
 
 /// The time until a member that has failed is asked again.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The default of etcd.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);

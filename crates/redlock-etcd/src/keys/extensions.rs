@@ -9,8 +9,14 @@ use redlock_driver::{Token, Ttl};
 #[derive(Clone, Default)]
 pub(crate) struct Extensions(Arc<Mutex<BTreeMap<Id, Ttl>>>);
 
-/// The key, the token, and a number that tells apart the extensions of one lease.
-type Id = (Arc<str>, Token, u64);
+/// Ordered by its fields, so the extensions of one lease are next to each other in the map.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Id {
+    key: Arc<str>,
+    token: Token,
+    /// Tells apart the extensions of one lease.
+    number: u64,
+}
 
 /// An extension, which is under way until this is dropped.
 pub(crate) struct Extension {
@@ -22,12 +28,19 @@ pub(crate) struct Extension {
 impl Extensions {
     /// Adds an extension. Earlier ones of the same lease get at least its ttl.
     pub(crate) fn begin(&self, key: &Arc<str>, token: Token, ttl: Ttl) -> Extension {
-        let id = |number| (Arc::clone(key), token, number);
-        let (mut all, mut next) = (self.lock(), 0);
-        for ((.., number), earlier) in all.range_mut(id(0)..=id(u64::MAX)) {
-            *earlier = ttl.max(*earlier);
-            next = number + 1;
+        let id = |number| Id {
+            key: Arc::clone(key),
+            token,
+            number,
+        };
+        let mut all = self.lock();
+
+        let mut next = 0;
+        for (earlier, earlier_ttl) in all.range_mut(id(0)..=id(u64::MAX)) {
+            *earlier_ttl = ttl.max(*earlier_ttl);
+            next = earlier.number + 1;
         }
+
         all.insert(id(next), ttl);
         Extension {
             all: self.clone(),

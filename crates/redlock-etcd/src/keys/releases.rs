@@ -25,7 +25,9 @@ pub(crate) struct Release {
 pub(crate) struct Releases {
     runtime: Tokio,
     keys: Arc<Keys>,
+    /// Has a permit for each release that may be kept for repetition.
     waiting: Arc<Semaphore>,
+    /// Has a permit for each release that may be repeated at the same time.
     sending: Semaphore,
     state: Mutex<State>,
 }
@@ -38,13 +40,41 @@ struct State {
     under_way: BTreeMap<Arc<str>, watch::Sender<()>>,
 }
 
+impl State {
+    /// Forgets that the acquire of this token was refused, and returns whether it was.
+    fn take_refused(&mut self, token: Token) -> bool {
+        let Some(index) = self.refused.iter().position(|other| *other == token) else {
+            return false;
+        };
+
+        self.refused.remove(index);
+        true
+    }
+
+    /// Marks a release of these keys as under way, until the receivers are dropped.
+    fn begin_release(&mut self, keys: &[Arc<str>]) -> Vec<watch::Receiver<()>> {
+        let subscribe = |key| self.under_way.entry(key).or_default().subscribe();
+        keys.iter().cloned().map(subscribe).collect()
+    }
+
+    /// Removes the entries of those keys for which no release is under way.
+    fn remove_finished(&mut self, keys: &[Arc<str>]) {
+        for key in keys {
+            let channel = self.under_way.get(key);
+            if channel.is_some_and(watch::Sender::is_closed) {
+                self.under_way.remove(key);
+            }
+        }
+    }
+}
+
 impl Releases {
     pub(crate) fn new(runtime: Tokio, keys: Arc<Keys>) -> Self {
         Self {
             runtime,
             keys,
-            waiting: Arc::new(Semaphore::new(MOST_WAITING)),
-            sending: Semaphore::new(MOST_SENDING),
+            waiting: Arc::new(Semaphore::new(MAX_WAITING)),
+            sending: Semaphore::new(MAX_SENDING),
             state: Mutex::default(),
         }
     }
@@ -52,7 +82,7 @@ impl Releases {
     /// Notes that an acquire has stored nothing, so that its delete reads first, and needs no write.
     pub(crate) fn on_refused(&self, token: Token) {
         let refused = &mut self.lock().refused;
-        refused.truncate(MOST_REFUSED - 1);
+        refused.truncate(MAX_REFUSED - 1);
         refused.push_front(token);
     }
 
@@ -66,63 +96,66 @@ impl Releases {
         }
     }
 
-    /// Returns whether all keys had the token. Without a reply by `end`, fails and goes on in the background.
+    /// Releases the keys, and returns whether all had the token. Without a reply by `end`, fails and goes on in the background.
     pub(crate) fn send(
         self: Arc<Self>,
         release: Release,
         end: Instant,
     ) -> impl Future<Output = Result<bool, Fault>> {
-        // Not in the task, because tasks may start in any order.
-        let mut state = self.lock();
-        let at = state
-            .refused
-            .iter()
-            .position(|token| *token == release.token);
-        let was_refused = at.and_then(|at| state.refused.remove(at)).is_some();
         let keys = Arc::clone(&release.resources);
-        let begin = |key| state.under_way.entry(key).or_default().subscribe();
-        let under_way: Option<Vec<_>> =
-            (!was_refused).then(|| keys.iter().cloned().map(begin).collect());
+
+        // A later acquire waits for this release. Tasks may start in any order, so it is marked here and not in the future.
+        let mut state = self.lock();
+        let was_refused = state.take_refused(release.token);
+        let under_way = if was_refused {
+            Vec::new()
+        } else {
+            state.begin_release(&keys)
+        };
         drop(state);
+
         async move {
-            if was_refused
-                && let Ok(found) = self.keys.read_all(&keys, end).await
-                && !found
-                    .iter()
-                    .any(|found| found.value.starts_with(release.token.to_hex().as_bytes()))
-            {
+            // After a refused acquire, a read mostly shows that no write is needed.
+            if was_refused && self.is_token_absent(&release, end).await {
                 return Ok(false);
             }
+
             let released = Arc::clone(&self).write(release, end).await;
+
             drop(under_way);
-            let mut state = self.lock();
-            for key in &*keys {
-                if state
-                    .under_way
-                    .get(key)
-                    .is_some_and(watch::Sender::is_closed)
-                {
-                    state.under_way.remove(key);
-                }
-            }
+            self.lock().remove_finished(&keys);
             released
         }
+    }
+
+    /// Reads the keys, and returns whether it is certain that none has the token.
+    async fn is_token_absent(&self, release: &Release, end: Instant) -> bool {
+        let Ok(found) = self.keys.read_all(&release.resources, end).await else {
+            return false;
+        };
+
+        let token = release.token.to_hex();
+        !found
+            .iter()
+            .any(|key| key.value.starts_with(token.as_bytes()))
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Executes a release, and returns whether all keys had the token. After a transient error it starts a task that repeats the release, unless too many do so already.
     async fn write(self: Arc<Self>, release: Release, end: Instant) -> Result<bool, Fault> {
         let mut tries = Tries::default();
         let error = match self.execute(&release, &mut tries, end).await {
-            // Another try may have deleted the keys.
+            // A try without a reply may have deleted the keys, so the lease cannot be called lost.
             Ok(Released::Nothing) if tries.may_be_executed() => {
-                CallError::last(Cause::new(CauseKind::Disconnected))
+                CallError::permanent(Cause::new(CauseKind::Disconnected))
             }
             Ok(released) => return Ok(released == Released::All),
             Err(error) => error,
         };
+
         if !error.is_final
             && let Ok(place) = Arc::clone(&self.waiting).try_acquire_owned()
         {
@@ -133,15 +166,18 @@ impl Releases {
             });
             return Err(Fault::Unknown(error.cause));
         }
+
         Err(tries.into_fault(error.cause))
     }
 
+    /// Repeats a release until its result is final, or [`REPEAT_FOR`] is over.
     async fn repeat(&self, release: &Release, mut tries: Tries) {
         let after = |time| self.runtime.now().saturating_add(time);
         let last = after(REPEAT_FOR);
         let _turn = self.sending.acquire().await;
+
         while self.runtime.now() < last {
-            let end = after(ROUND);
+            let end = after(REPEAT_INTERVAL);
             match self.execute(release, &mut tries, end).await {
                 Err(error) if !error.is_final => self.runtime.sleep_until(end).await,
                 _ => return,
@@ -149,29 +185,26 @@ impl Releases {
         }
     }
 
+    /// Deletes the keys, or for a delayed release marks them as released until they expire.
     async fn execute(
         &self,
         release: &Release,
         tries: &mut Tries,
         end: Instant,
     ) -> Result<Released, CallError> {
-        let (keys, holder) = (&release.resources, release.holder.as_deref());
-        let value = StoredValue::held(release.token, holder);
-        match release.delayed {
-            Some(delayed) => {
-                let replacement = StoredValue::released(delayed.replacement, holder);
-                self.keys
-                    .release_later(
-                        keys,
-                        value.as_bytes(),
-                        (delayed, replacement.as_bytes()),
-                        tries,
-                        end,
-                    )
-                    .await
-            }
-            None => self.keys.delete(keys, value.as_bytes(), tries, end).await,
-        }
+        let keys = &release.resources;
+        let holder = release.holder.as_deref();
+        let held = StoredValue::held(release.token, holder);
+        let value = held.as_bytes();
+
+        let Some(delayed) = release.delayed else {
+            return self.keys.delete(keys, value, tries, end).await;
+        };
+
+        let replacement = StoredValue::released(delayed.replacement, holder);
+        self.keys
+            .release_later(keys, value, delayed, replacement.as_bytes(), tries, end)
+            .await
     }
 }
 
@@ -179,11 +212,11 @@ impl Releases {
 const REPEAT_FOR: Duration = Duration::from_secs(300);
 
 /// The time for one repetition. A transport that was closed is noticed after this time at the latest.
-const ROUND: Duration = Duration::from_secs(5);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How many releases are kept for repetition, and how many of them are sent at a time.
-const MOST_WAITING: usize = 4_096;
-const MOST_SENDING: usize = 16;
+const MAX_WAITING: usize = 4_096;
+const MAX_SENDING: usize = 16;
 
 /// How many refused acquires are remembered until their deletes come. The deletes of others cost a write.
-const MOST_REFUSED: usize = 1_024;
+const MAX_REFUSED: usize = 1_024;

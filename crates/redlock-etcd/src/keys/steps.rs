@@ -82,7 +82,7 @@ impl Keys {
         created
     }
 
-    /// Does the same with a lease that is granted already.
+    /// Sets the keys if all are free, with an etcd lease that is granted already. Deletes `place`, the caller's key in the waiting line, in the same step.
     pub(crate) async fn create(
         &self,
         keys: &[Arc<str>],
@@ -98,21 +98,27 @@ impl Keys {
             lease,
         );
         put.success.extend(place.map(transaction::also_delete));
+
         let reply = self.change(&put, tries, end).await?;
         if reply.succeeded {
             return Ok(Acquired::At(revision(reply.header)));
         }
+
         // The transaction may have been executed before, when it was sent to another member.
         let (ours, others): (Vec<_>, Vec<_>) = transaction::found(reply)
             .into_iter()
             .partition(|found| found.lease == lease);
-        Ok(match ours.first() {
-            Some(first) if ours.len() == keys.len() => Acquired::At(first.create_revision),
-            _ => Acquired::Taken(others.first().map_or(0, |other| index(keys, other))),
-        })
+        if let Some(first) = ours.first()
+            && ours.len() == keys.len()
+        {
+            return Ok(Acquired::At(first.create_revision));
+        }
+
+        let taken = others.first().map_or(0, |other| index(keys, other));
+        Ok(Acquired::Taken(taken))
     }
 
-    /// Gives the keys a new lease if all have this value.
+    /// Gives the keys a new lease if all have this value. Starts over if one changes between the read and the write.
     pub(crate) async fn extend(
         &self,
         keys: &[Arc<str>],
@@ -123,38 +129,44 @@ impl Keys {
     ) -> Result<bool, CallError> {
         loop {
             let old = self.read_all(keys, end).await?;
-            if old.iter().filter(|old| old.value == value).count() != keys.len() {
+            let ours = old.iter().filter(|old| old.value == value).count();
+            if ours != keys.len() {
                 return Ok(false);
             }
+
             // The ttl is taken after the read. If a later extension has written `old`, the new lease begins later than
             // that one's, and is not shorter.
-            if self
-                .replace(&old, value, extension.ttl(), tries, end)
-                .await?
-            {
+            let ttl = extension.ttl();
+            let is_replaced = self.replace(&old, value, ttl, tries, end).await?;
+            if is_replaced {
                 return Ok(true);
             }
         }
     }
 
-    /// Gives each key that has this value the replacement, and the time that is left.
+    /// Releases a lease whose keys must stay for a minimum time. Each key with this value gets `replacement`, and expires at the end of that time. Starts over if one changes between the read and the write.
     pub(super) async fn release_later(
         &self,
         keys: &[Arc<str>],
         value: &[u8],
-        (release, replacement): (DelayedRelease, &[u8]),
+        release: DelayedRelease,
+        replacement: &[u8],
         tries: &mut Tries,
         end: Instant,
     ) -> Result<Released, CallError> {
         loop {
             let mut old = self.read_all(keys, end).await?;
+
+            // Keys with the replacement were released by an earlier try.
             let replaced = old.iter().filter(|old| old.value == replacement).count();
             old.retain(|old| old.value == value);
             let released = Released::of(replaced + old.len(), keys.len());
             if old.is_empty() {
                 return Ok(released);
             }
+
             let Some(ttl) = release.ttl(self.cluster.runtime().now()) else {
+                // The minimum time is over.
                 return self.delete(keys, value, tries, end).await;
             };
             if self.replace(&old, replacement, ttl, tries, end).await? {
@@ -180,23 +192,25 @@ impl Keys {
             .iter()
             .map(|old| (&*old.key, Condition::ChangedAt(old.mod_revision)));
         let put = transaction::put(unchanged, value, lease);
+
         // Only a reply shows which lease the keys have. Revoking that one would delete them, so after an error both stay.
         let reply = self.change(&put, tries, end).await?;
         let replaced = if reply.succeeded {
             old.len()
         } else {
+            // A copy of the transaction may have been executed before, through another member.
             transaction::found(reply)
                 .iter()
                 .filter(|found| found.lease == lease)
                 .count()
         };
-        for unused in if replaced == 0 {
-            [lease].into()
+
+        if replaced == 0 {
+            self.revoke(lease);
         } else {
-            leases(old)
-        } {
-            self.revoke(unused);
+            self.revoke_leases_of(old);
         }
+
         Ok(replaced == old.len())
     }
 
@@ -209,6 +223,7 @@ impl Keys {
         end: Instant,
     ) -> Result<Released, CallError> {
         let mut delete = transaction::delete(keys.iter().map(|key| key.as_bytes()), value);
+
         loop {
             let reply = match self.cluster.change(&delete, tries, end).await {
                 Err(error) if error.says("database space exceeded") => {
@@ -216,14 +231,16 @@ impl Keys {
                 }
                 reply => reply?,
             };
-            let (deleted, mut ours) = (reply.succeeded, transaction::found(reply));
+
+            // The reply has the keys that were deleted, or else the keys as they are.
+            let is_deleted = reply.succeeded;
+            let mut ours = transaction::found(reply);
             ours.retain(|found| found.value == value);
-            if deleted || ours.is_empty() {
-                leases(&ours)
-                    .into_iter()
-                    .for_each(|lease| self.revoke(lease));
+            if is_deleted || ours.is_empty() {
+                self.revoke_leases_of(&ours);
                 return Ok(Released::of(ours.len(), keys.len()));
             }
+
             delete = transaction::delete(ours.iter().map(|found| &*found.key), value);
         }
     }
@@ -243,11 +260,13 @@ impl Keys {
             .flatten()
             .filter(|found| found.value == value)
             .collect();
+
         for id in leases(&ours) {
             self.cluster
                 .change(&LeaseRevokeRequest { id }, tries, end)
                 .await?;
         }
+
         Ok(Released::of(ours.len(), keys.len()))
     }
 
@@ -257,11 +276,8 @@ impl Keys {
         keys: &[Arc<str>],
         end: Instant,
     ) -> Result<Option<usize>, CallError> {
-        Ok(self
-            .read_all(keys, end)
-            .await?
-            .first()
-            .map(|found| index(keys, found)))
+        let existing = self.read_all(keys, end).await?;
+        Ok(existing.first().map(|found| index(keys, found)))
     }
 
     /// Returns those of the keys that exist.
@@ -273,6 +289,7 @@ impl Keys {
         if let [key] = keys {
             return self.read(key.as_bytes(), end).await.map(Vec::from_iter);
         }
+
         let read = transaction::read(keys.iter().map(|key| key.as_bytes()));
         self.change(&read, &mut Tries::default(), end)
             .await
@@ -294,14 +311,16 @@ impl Keys {
     pub(crate) async fn grant(&self, ttl: Ttl, end: Instant) -> Result<i64, CallError> {
         // Chosen here, so that the request can be repeated. 63 random bits are unique.
         let random = getrandom::u64().map_err(|_| {
-            CallError::last(Cause::with_detail(
+            CallError::permanent(Cause::with_detail(
                 CauseKind::Closed,
                 "the operating system has no random numbers",
             ))
         })?;
         let id = i64::try_from(random >> 1).unwrap_or(i64::MAX).max(1);
+
         // Whole seconds, rounded up.
         let ttl = i64::try_from(ttl.as_millis().div_ceil(1_000)).unwrap_or(i64::MAX);
+
         match self.cluster.call(&LeaseGrantRequest { ttl, id }, end).await {
             Ok(_) => Ok(id),
             // The same request was executed before.
@@ -313,7 +332,7 @@ impl Keys {
         }
     }
 
-    /// Executes a transaction.
+    /// Executes a transaction, and checks that the revision of the database has not gone back.
     async fn change(
         &self,
         transaction: &TxnRequest,
@@ -326,6 +345,7 @@ impl Keys {
             .change(transaction, tries, end)
             .await
             .map_err(name_the_limit)?;
+
         self.check_revision(before, reply.header)?;
         Ok(reply)
     }
@@ -336,16 +356,18 @@ impl Keys {
         // The revisions of another cluster cannot be compared.
         self.cluster
             .check_id(header.unwrap_or_default().cluster_id)?;
+
         let now = revision(header);
         if now < before {
             let detail = format!(
                 "the revision of etcd went back from {before} to {now}: restore backups with --bump-revision"
             );
-            return Err(CallError::last(Cause::with_detail(
+            return Err(CallError::permanent(Cause::with_detail(
                 CauseKind::UnexpectedReply,
                 detail,
             )));
         }
+
         self.revision.fetch_max(now, Ordering::AcqRel);
         Ok(())
     }
@@ -355,10 +377,18 @@ impl Keys {
         self.revoking.closed().await;
     }
 
+    fn revoke_leases_of(&self, keys: &[KeyValue]) {
+        for lease in leases(keys) {
+            self.revoke(lease);
+        }
+    }
+
     /// Ends an etcd lease in the background. A lease that is not revoked expires.
     fn revoke(&self, id: i64) {
-        let (cluster, revoking) = (Arc::clone(&self.cluster), self.revoking.subscribe());
+        let cluster = Arc::clone(&self.cluster);
+        let revoking = self.revoking.subscribe();
         let end = cluster.runtime().now().saturating_add(REVOKE_TIMEOUT);
+
         // This fails only if the runtime stops.
         let _ = self.cluster.runtime().spawn(async move {
             let _ = cluster
@@ -399,7 +429,7 @@ fn name_the_limit(error: CallError) -> CallError {
     } else {
         return error;
     };
-    CallError::last(Cause::with_detail(CauseKind::Server, detail))
+    CallError::permanent(Cause::with_detail(CauseKind::Server, detail))
 }
 
 /// Returns the revision of the whole database, after the request.

@@ -101,8 +101,10 @@ async fn late_acquire_finds_no_lease() {
         .await
         .unwrap();
     let late = transaction::put([(&b"key"[..], Condition::Free)], OURS, lease);
-    let (mut tries, end) = (Tries::default(), keys.end());
-    assert!(keys.change(&late, &mut tries, end).await.is_err() && !tries.may_be_executed());
+    let mut tries = Tries::default();
+    let end = keys.end();
+    assert!(keys.change(&late, &mut tries, end).await.is_err());
+    assert!(!tries.may_be_executed());
     assert_eq!(keys.ours("key").await, None);
 }
 

@@ -90,6 +90,7 @@ pub(super) fn found(reply: TxnResponse) -> Vec<KeyValue> {
     keys.collect()
 }
 
+/// Changes each key if all conditions hold, and otherwise reads each key.
 fn change_or_read<'a>(
     keys: impl IntoIterator<Item = (&'a [u8], Condition<'a>)>,
     change: impl Fn(Vec<u8>) -> Request,
