@@ -9,7 +9,6 @@ use redlock_driver::{LuaScript, Reply, Runtime};
 
 use crate::claims::Claims;
 use crate::error::Error;
-use crate::keys::Keys;
 use crate::queue::unexpected;
 use crate::scripts;
 use crate::time::delay_argument;
@@ -37,9 +36,8 @@ impl<R: Runtime> Claims<R> {
     /// As for [`counts`](Self::counts). Repeat the call to delete the rest.
     pub async fn clear_failed(&self, older_than: Duration) -> Result<u64, Error> {
         let mut deleted = 0;
-        self.clear_failed_counting(older_than, &mut deleted)
-            .await
-            .map(|()| deleted)
+        self.clear_failed_counting(older_than, &mut deleted).await?;
+        Ok(deleted)
     }
 
     /// Does the same as [`clear_failed`](Self::clear_failed), and adds the number to `deleted`, also after an error.
@@ -55,7 +53,10 @@ impl<R: Runtime> Claims<R> {
         self.all_steps(
             &scripts::CLEAR,
             b"dead",
-            &[delay_argument(older_than).as_bytes(), self.has_replicas()],
+            &[
+                delay_argument(older_than).as_bytes(),
+                self.replicas_argument(),
+            ],
             deleted,
         )
         .await
@@ -67,14 +68,11 @@ impl<R: Runtime> Claims<R> {
     /// As for [`counts`](Self::counts).
     #[doc(hidden)]
     pub async fn count_failed(&self, older_than: Duration) -> Result<u64, Error> {
+        let age = delay_argument(older_than);
         let mut count = 0;
-        self.step(
-            &scripts::COUNTS,
-            &[b"dead", delay_argument(older_than).as_bytes()],
-            &mut count,
-        )
-        .await
-        .map(|_| count)
+        self.step(&scripts::COUNTS, &[b"dead", age.as_bytes()], &mut count)
+            .await?;
+        Ok(count)
     }
 
     /// Revives the items that are set aside at this moment, and adds their number to `revived`.
@@ -83,31 +81,27 @@ impl<R: Runtime> Claims<R> {
     /// As for [`revive`](Self::revive). The step that has failed is not counted.
     #[doc(hidden)]
     pub async fn revive_all(&self, revived: &mut u64) -> Result<(), Error> {
-        let Keys {
-            items,
-            ready,
-            failed,
-            added,
-            ..
-        } = &self.queue.keys;
+        let [items, ready, _, _, failed, added] = self.queue.keys.all();
+        let keys = [items, ready, failed, added];
+
         // Items that fail again go to the end of the list. Without this limit they would be revived for ever.
         let mut left = self.counts().await?.failed;
         while left > 0 {
-            let (keys, most) = ([&**items, ready, failed, added], left.to_string());
-            let count = match self
-                .call(
-                    &scripts::REVIVE_OLDEST,
-                    &keys,
-                    &[most.as_bytes(), self.has_replicas()],
-                )
-                .await?
-            {
+            let max_items = left.to_string();
+            let arguments = [max_items.as_bytes(), self.replicas_argument()];
+            let reply = self
+                .call(&scripts::REVIVE_OLDEST, &keys, &arguments)
+                .await?;
+            let count = match reply {
                 Reply::Int(0) => break,
                 Reply::Int(count @ 1..) => count.unsigned_abs(),
                 _ => return Err(Error::Server(unexpected())),
             };
-            (*revived, left) = (*revived + count, left.saturating_sub(count));
+
+            *revived += count;
+            left = left.saturating_sub(count);
         }
+
         Ok(())
     }
 
@@ -122,14 +116,23 @@ impl<R: Runtime> Claims<R> {
         for list in ["ready", "claimed", "later", "failed"] {
             let before = *deleted;
             let mut left = self.clear_some(list, deleted).await?;
+
             // Producers may add items as fast as they are deleted. After twice the length, those from before are gone.
-            let most = left.saturating_add(*deleted - before).saturating_mul(2);
-            while left > 0 && *deleted - before < most {
+            let length = left.saturating_add(*deleted - before);
+            let max_deleted = length.saturating_mul(2);
+            while left > 0 && *deleted - before < max_deleted {
                 left = self.clear_some(list, deleted).await?;
             }
         }
-        self.all_steps(&scripts::CLEAR, b"items", &[self.has_replicas()], deleted)
-            .await
+
+        // This deletes the stored items that are in no list.
+        self.all_steps(
+            &scripts::CLEAR,
+            b"items",
+            &[self.replicas_argument()],
+            deleted,
+        )
+        .await
     }
 
     /// Counts the stored items, also those that are in no list. While the queue changes, the result is approximate. Needs the
@@ -165,13 +168,13 @@ impl<R: Runtime> Claims<R> {
     async fn clear_some(&self, key: &str, deleted: &mut u64) -> Result<u64, Error> {
         self.step(
             &scripts::CLEAR,
-            &[key.as_bytes(), b"0", self.has_replicas()],
+            &[key.as_bytes(), b"0", self.replicas_argument()],
             deleted,
         )
         .await
     }
 
-    /// Makes steps until the cursor is 0 again. The arguments are `what`, the cursor and `rest`.
+    /// Repeats a script with the cursor that it replies, as for `SCAN`, until that is 0 again. Adds its counts to `total`. Its arguments are `what`, the cursor and `rest`.
     async fn all_steps(
         &self,
         script: &'static LuaScript,
@@ -181,13 +184,10 @@ impl<R: Runtime> Claims<R> {
     ) -> Result<(), Error> {
         let mut cursor = 0;
         loop {
-            cursor = self
-                .step(
-                    script,
-                    &[&[what, cursor.to_string().as_bytes()], rest].concat(),
-                    total,
-                )
-                .await?;
+            let cursor_text = cursor.to_string();
+            let arguments = [&[what, cursor_text.as_bytes()], rest].concat();
+
+            cursor = self.step(script, &arguments, total).await?;
             if cursor == 0 {
                 return Ok(());
             }
@@ -209,6 +209,7 @@ impl<R: Runtime> Claims<R> {
             *total += count.unsigned_abs();
             return Ok(next);
         }
+
         Err(Error::Server(unexpected()))
     }
 }

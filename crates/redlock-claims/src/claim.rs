@@ -186,6 +186,7 @@ impl<R: Runtime> Claim<R> {
         self.end(End::Unused).await
     }
 
+    /// Ends the claim in this way, and returns whether the server has accepted that.
     async fn end(self, end: End) -> Result<(), Error> {
         let Self {
             lease,
@@ -193,6 +194,8 @@ impl<R: Runtime> Claim<R> {
             operation_timeout,
             ..
         } = self;
+
+        // The release of the lease sends the script for the end that is set here.
         let accepted = queue.tokens.set_end(lease.token(), end);
         let lost = match lease.release().await {
             Err(Error::LockLost(lost)) => lost,
@@ -201,16 +204,17 @@ impl<R: Runtime> Claim<R> {
             }
             ended => return ended,
         };
+
         // The validity is over, but the server accepts the end if no other worker has got the item.
         let runtime = queue.scripts.runtime();
         let limit = runtime.now().saturating_add(operation_timeout);
         let Some(accepted) = accepted else {
             return Err(lost.into());
         };
-        if within(&queue.scripts, limit, accepted).await == Some(Ok(true)) {
-            Ok(())
-        } else {
-            Err(lost.into())
+
+        match within(&queue.scripts, limit, accepted).await {
+            Some(Ok(true)) => Ok(()),
+            _ => Err(lost.into()),
         }
     }
 }

@@ -62,6 +62,7 @@ impl<R: Runtime> Claims<R> {
             Renewal::Off => settings.auto_renew(Renewal::ThirdOfTtl),
             _ => settings,
         };
+
         Self::build(manager, scripts, name.into(), settings, None)
     }
 
@@ -109,6 +110,7 @@ impl<R: Runtime> Claims<R> {
         )
     }
 
+    /// Checks the name and the settings, and makes a handle. Without an `owner`, it is its own.
     fn build(
         parent: &Manager<R>,
         scripts: ScriptRunner<R>,
@@ -127,6 +129,8 @@ impl<R: Runtime> Claims<R> {
                 return Err(Error::Unsupported { setting });
             }
         }
+
+        // A claim is a fenced lease of a manager that sends the queue's scripts in place of its commands. The fencing counter is a field of `items`.
         let fence = Arc::clone(&keys.items);
         let queue = Arc::new(Queue::new(parent.clone(), scripts, keys, &config));
         let manager = queue
@@ -134,6 +138,7 @@ impl<R: Runtime> Claims<R> {
             .manager(Arc::clone(&queue), config, owner.as_ref())?;
         let owner = owner.unwrap_or_else(|| manager.clone());
         let lock = manager.lock(Arc::clone(&name)).fencing(fence);
+
         Ok(Self {
             name,
             queue,
@@ -160,6 +165,7 @@ impl<R: Runtime> Claims<R> {
             let unfinished = self.queue.unfinished();
             match self.lock.try_acquire().await {
                 Ok(lease) => break lease,
+                // To the lock, a claim that finds no item is a key that is taken.
                 Err(LeaseError::NotAcquired(failure)) if failure.is_taken() => {}
                 // A worker ends at one error, whether `close` finds it asking or waiting.
                 Err(LeaseError::NotAcquired(failure))
@@ -169,11 +175,13 @@ impl<R: Runtime> Claims<R> {
                 }
                 Err(error) => return Err(error.into()),
             }
-            // `unfinished` counts the claims of all callers. A change by another caller only costs this call one more request.
+
+            // A script reads a limited number of entries. If it has stopped early, the count of unfinished claims has grown, and the claim is repeated. A change by another caller only costs this call one more request.
             if self.queue.unfinished() == unfinished {
                 return Ok(None);
             }
         };
+
         // If this task was not polled for longer than the ttl, `tokens` has forgotten the item, and the lease is over too.
         let item = self.queue.tokens.deliver(lease.token());
         let operation_timeout = self.config().operation_timeout();
@@ -207,20 +215,20 @@ impl<R: Runtime> Claims<R> {
         keys: &[&str],
         arguments: &[&[u8]],
     ) -> Result<bool, Error> {
-        match self
-            .call(script, keys, &[arguments, &[self.has_replicas()]].concat())
-            .await?
-        {
+        let arguments = [arguments, &[self.replicas_argument()]].concat();
+
+        match self.call(script, keys, &arguments).await? {
             Reply::Int(changed @ (0 | 1)) => Ok(changed == 1),
             _ => Err(Error::Server(unexpected())),
         }
     }
 
     /// Returns the last argument of a script that replicas confirm.
-    pub(crate) fn has_replicas(&self) -> &'static [u8] {
+    pub(crate) fn replicas_argument(&self) -> &'static [u8] {
         replicas_argument(self.config())
     }
 
+    /// Runs a script once, with the operation timeout. Yields before it fails without waiting.
     pub(crate) async fn call(
         &self,
         script: &'static LuaScript,
@@ -229,12 +237,8 @@ impl<R: Runtime> Claims<R> {
     ) -> Result<Reply, Error> {
         let timeout = self.config().operation_timeout();
         let call = async {
-            match self
-                .queue
-                .scripts
-                .call(script, keys, arguments, timeout)
-                .await
-            {
+            let scripts = &self.queue.scripts;
+            match scripts.call(script, keys, arguments, timeout).await {
                 Some(reply) => reply.map_err(Error::Server),
                 None => Err(LeaseError::NoRuntime.into()),
             }

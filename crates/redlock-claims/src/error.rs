@@ -102,11 +102,10 @@ impl From<ConfigError> for Error {
 /// Returns the remedy for an error of a cluster. The other remedies speak of locks.
 fn remedy(fault: &Fault) -> String {
     let codes = ["MOVED", "ASK", "CLUSTERDOWN", "CROSSSLOT", "TRYAGAIN"].map(Some);
-    let remedy = fault
-        .cause()
-        .remedy()
-        .filter(|_| codes.contains(&fault.cause().code()));
-    remedy
-        .map(|remedy| format!(" (remedy: {remedy})"))
-        .unwrap_or_default()
+    let is_of_cluster = codes.contains(&fault.cause().code());
+
+    match fault.cause().remedy() {
+        Some(remedy) if is_of_cluster => format!(" (remedy: {remedy})"),
+        _ => String::new(),
+    }
 }

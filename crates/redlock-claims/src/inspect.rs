@@ -63,42 +63,57 @@ impl<R: Runtime> Claims<R> {
         self.list(List::Claimed, last.position.clone(), most).await
     }
 
+    /// Reads pages of a list, behind `after`, until it has `max_items` items or the list ends.
     async fn list(
         &self,
         list: List,
         mut after: Option<Position>,
-        most: u32,
+        max_items: u32,
     ) -> Result<Vec<Item>, Error> {
-        let Keys {
-            items,
-            claimed,
-            failed,
-            ..
-        } = &self.queue.keys;
-        let (mut found, most) = (Vec::new(), usize::try_from(most).unwrap_or(usize::MAX));
-        while found.len() < most {
-            let count = (most - found.len()).min(PAGE).to_string();
-            let mut arguments = vec![list.name(), count.as_bytes()];
-            arguments.extend(after.iter().flatten().map(|part| &**part));
-            let Reply::Array(page) = self
-                .call(&scripts::LIST, &[items, claimed, failed], &arguments)
-                .await?
-            else {
-                return Err(Error::Server(unexpected()));
-            };
+        let max_items = usize::try_from(max_items).unwrap_or(usize::MAX);
+        let mut found = Vec::new();
+
+        while found.len() < max_items {
+            let count = (max_items - found.len()).min(MAX_PAGE_ITEMS);
+            let page = self.read_page(list, after.as_ref(), count).await?;
             if page.is_empty() {
                 break;
             }
+
             for entry in page {
                 let (position, item) = list.read_entry(entry).ok_or(Error::Server(unexpected()))?;
+                if let Some(mut item) = item {
+                    item.position = Some(position.clone());
+                    found.push(item);
+                }
                 after = Some(position);
-                found.extend(item.map(|item| Item {
-                    position: after.clone(),
-                    ..item
-                }));
             }
         }
+
         Ok(found)
+    }
+
+    /// Returns up to `count` entries of a list, behind `after`.
+    async fn read_page(
+        &self,
+        list: List,
+        after: Option<&Position>,
+        count: usize,
+    ) -> Result<Vec<Reply>, Error> {
+        let [items, _, _, claimed, failed, _] = self.queue.keys.all();
+        let keys = [items, claimed, failed];
+
+        let count = count.to_string();
+        let mut arguments = vec![list.name(), count.as_bytes()];
+        if let Some([score, member]) = after {
+            arguments.push(score);
+            arguments.push(member);
+        }
+
+        match self.call(&scripts::LIST, &keys, &arguments).await? {
+            Reply::Array(page) => Ok(page),
+            _ => Err(Error::Server(unexpected())),
+        }
     }
 
     /// Puts an item that was set aside at the end of the queue, with all of its attempts. Returns false if there is
@@ -138,7 +153,7 @@ impl<R: Runtime> Claims<R> {
 }
 
 /// The most items that one script returns.
-const PAGE: usize = 256;
+const MAX_PAGE_ITEMS: usize = 256;
 
 /// A sorted set whose items can be listed.
 #[derive(Clone, Copy)]
@@ -155,7 +170,7 @@ impl List {
         }
     }
 
-    /// Reads an entry of a page. It has no item if the payload was deleted.
+    /// Reads an entry of a page, or returns `None` if it is malformed. It has no item if the payload was deleted.
     fn read_entry(self, entry: Reply) -> Option<(Position, Option<Item>)> {
         let Reply::Array(fields) = entry else {
             return None;
@@ -163,10 +178,14 @@ impl List {
         let [Reply::Text(score), Reply::Text(member), ..] = fields.as_slice() else {
             return None;
         };
-        let (position, time) = ([score.clone(), member.clone()], read_time(score));
+        let position = [score.clone(), member.clone()];
+        let time = read_time(score);
+
         let Ok([_, member, payload, attempt, extra]) = <[Reply; 5]>::try_from(fields) else {
             return Some((position, None));
         };
+
+        // In `claimed`, the member is a token and `extra` is the id. In `failed`, the member is the id and `extra` is the reason.
         let item = match (self, extra) {
             (Self::Claimed, id) => Item {
                 claimed_until: time,
@@ -183,6 +202,7 @@ impl List {
             }
             (Self::Failed, _) => return None,
         };
+
         Some((position, Some(item)))
     }
 }

@@ -40,9 +40,11 @@ impl Item {
         let [Reply::Text(id), Reply::Text(payload), Reply::Int(attempt)] = fields else {
             return None;
         };
+
         // Another program may have added an id that is not UTF-8.
         let id = String::from_utf8_lossy(&id).into();
         let attempt = u32::try_from(attempt).unwrap_or(u32::MAX);
+
         Some(Self {
             id,
             payload,
@@ -57,6 +59,7 @@ impl Item {
 }
 
 impl fmt::Debug for Item {
+    /// Shows the payload as text, and leaves out the fields that are not set.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut item = f.debug_struct("Item");
         item.field("id", &self.id);
@@ -68,6 +71,7 @@ impl fmt::Debug for Item {
             ),
         };
         item.field("attempt", &self.attempt);
+
         for (name, time) in [
             ("claimed_until", self.claimed_until),
             ("failed_at", self.failed_at),
@@ -82,6 +86,7 @@ impl fmt::Debug for Item {
         if self.is_reason_cut {
             item.field("is_reason_cut", &true);
         }
+
         // The position of a claimed item has its token, with which any client could end the claim.
         item.finish_non_exhaustive()
     }
@@ -92,19 +97,22 @@ pub(crate) fn stored_reason(reason: &str) -> Box<str> {
     if reason.len() <= MAX_REASON {
         return reason.into();
     }
+
     let start = (0..=MAX_REASON).rev().find_map(|end| reason.get(..end));
     [start.unwrap_or_default(), CUT].concat().into()
 }
 
 /// Returns the text of a stored reason, and whether it was cut.
 pub(crate) fn read_reason(stored: &[u8]) -> (Option<Box<str>>, bool) {
-    let start = stored
-        .strip_suffix(CUT.as_bytes())
-        .filter(|_| stored.len() > MAX_REASON);
-    (
-        (!stored.is_empty()).then(|| String::from_utf8_lossy(start.unwrap_or(stored)).into()),
-        start.is_some(),
-    )
+    if stored.is_empty() {
+        return (None, false);
+    }
+
+    let text = |bytes| Some(String::from_utf8_lossy(bytes).into());
+    match stored.strip_suffix(CUT.as_bytes()) {
+        Some(start) if stored.len() > MAX_REASON => (text(start), true),
+        _ => (text(stored), false),
+    }
 }
 
 /// The largest payload, in bytes.

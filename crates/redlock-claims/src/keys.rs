@@ -23,6 +23,7 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
+    /// Names the keys of a queue. Fails if its name neither has a hash tag nor can be one.
     pub(crate) fn new(queue: &str) -> Result<Self, Error> {
         // A cluster takes what stands between the first `{` and the next `}`, unless that is empty.
         let tag = queue
@@ -33,6 +34,7 @@ impl Keys {
             _ if !queue.is_empty() && !queue.contains(['{', '}']) => format!("{{{queue}}}"),
             _ => return Err(Error::InvalidName { name: queue.into() }),
         };
+
         let key = |name| format!("{prefix}:{name}");
         Ok(Self {
             items: key("items").into(),

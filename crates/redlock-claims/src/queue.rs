@@ -35,22 +35,16 @@ pub(crate) struct Queue<R> {
 }
 
 impl<R: Runtime> Queue<R> {
+    /// Makes a queue, and prepares the calls that are the same for each item.
     pub(crate) fn new(
         parent: Manager<R>,
         scripts: ScriptRunner<R>,
         keys: Keys,
         config: &Config,
     ) -> Self {
-        let (
-            Keys {
-                items,
-                ready,
-                claimed,
-                added,
-                ..
-            },
-            attempts,
-        ) = (&keys, config.attempts().get());
+        let [items, ready, _, claimed, _, added] = keys.all();
+        let attempts = config.attempts().get();
+
         Self {
             add: add_call(&keys, config, Duration::ZERO),
             claim: claim_call(&keys, attempts, 0),
@@ -82,11 +76,13 @@ impl<R: Runtime> Queue<R> {
     /// its caller does not get the errors of the attempts to connect.
     pub(crate) fn explain(&self, mut replies: QuorumError) -> QuorumError {
         let is_timeout = |cause: &Cause| cause.kind() == CauseKind::Timeout;
+
         for (node, health) in replies.nodes.iter_mut().zip(self.parent.health().nodes()) {
             let is_late = match &node.outcome {
                 Outcome::Fault(fault) => is_timeout(fault.cause()),
                 outcome => matches!(outcome, Outcome::Silent { .. }),
             };
+
             if let NodeState::Down { cause, .. } = health.state()
                 && is_late
                 && !is_timeout(cause)
@@ -94,6 +90,7 @@ impl<R: Runtime> Queue<R> {
                 node.outcome = Outcome::Fault(Fault::Unknown(cause.clone()));
             }
         }
+
         replies
     }
 
@@ -106,7 +103,8 @@ impl<R: Runtime> Queue<R> {
     ) -> Result<Reply, Fault> {
         let now = self.scripts.runtime().now();
         let until = now.saturating_add(ttl.as_duration());
-        let nothing = || self.tokens.on_reply(now, until, token, None);
+        let note_no_item = || self.tokens.on_reply(now, until, token, None);
+
         match reply {
             Ok(Reply::Array(fields)) => {
                 let (fence, item) = read_claim(fields)?;
@@ -114,20 +112,27 @@ impl<R: Runtime> Queue<R> {
                 Ok(fence)
             }
             Ok(Reply::Int(millis)) => {
-                nothing();
-                self.unfinished
-                    .fetch_add(usize::from(millis == 0), Ordering::Relaxed);
-                let due = u64::try_from(millis)
-                    .map(|millis| now.saturating_add(Duration::from_millis(millis)));
-                *self.next_due.lock().unwrap_or_else(PoisonError::into_inner) = due.ok();
+                note_no_item();
+                self.on_no_item(now, millis);
                 Ok(Reply::Int(0))
             }
             Err(fault @ Fault::NotExecuted(_)) => {
-                nothing();
+                note_no_item();
                 Err(fault)
             }
             reply => reply,
         }
+    }
+
+    /// Notes in how many milliseconds the next item is due. The script replies a negative number if there is none, and 0 if it has stopped before it has read all entries.
+    fn on_no_item(&self, now: Instant, millis: i64) {
+        if millis == 0 {
+            self.unfinished.fetch_add(1, Ordering::Relaxed);
+        }
+
+        let due_in = u64::try_from(millis).ok().map(Duration::from_millis);
+        let due = due_in.map(|time| now.saturating_add(time));
+        *self.next_due.lock().unwrap_or_else(PoisonError::into_inner) = due;
     }
 }
 
@@ -158,37 +163,39 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
         )
     }
 
+    /// Returns the call that completes the item of a token, or gives it back.
     fn end(&self, token: Token) -> Option<(ClaimCall, PendingCall)> {
         let ending = self.tokens.end(token)?;
-        let Keys {
-            items,
-            ready,
-            later,
-            claimed,
-            failed,
-            added,
-        } = &self.keys;
-        let give_back = |delay, attempt: &str, most: u32, reason: &str| {
-            let keys = [&**items, ready, later, claimed, failed, added];
-            let (delay, most) = (delay_argument(delay), most.to_string());
-            let arguments = [&delay, attempt, &most, reason].map(str::as_bytes);
-            let is_dropped = ending.accepted.is_none();
-            ClaimCall::new(&scripts::GIVE_BACK, &keys, &arguments, is_dropped)
+
+        // The script sets the item aside with `reason` if it has had `max_attempts`.
+        let give_back = |delay, outcome: &str, max_attempts: u32, reason: &str| {
+            let delay = delay_argument(delay);
+            let max_attempts = max_attempts.to_string();
+            let arguments = [&delay, outcome, &max_attempts, reason].map(str::as_bytes);
+
+            // If no caller waits for the reply, the program may be about to end.
+            let is_urgent = ending.accepted.is_none();
+            ClaimCall::new(&scripts::GIVE_BACK, &self.keys.all(), &arguments, is_urgent)
         };
-        let (at_once, most) = (Duration::ZERO, self.attempts);
+
+        let at_once = Duration::ZERO;
+        let max_attempts = self.attempts;
         let call = match &ending.end {
             End::Complete => self.complete.clone(),
-            End::Retry(delay) => give_back(*delay, "failed", most, "the last attempt failed"),
+            End::Retry(delay) => {
+                give_back(*delay, "failed", max_attempts, "the last attempt failed")
+            }
             // With a limit of one attempt, only an item that was updated meanwhile is handed out again.
             End::SetAside(reason) => give_back(at_once, "failed", 1, reason),
-            End::Unused => give_back(at_once, "unused", most, "no attempt was left"),
+            End::Unused => give_back(at_once, "unused", max_attempts, "no attempt was left"),
             End::Dropped => give_back(
                 at_once,
                 "dropped",
-                most,
+                max_attempts,
                 "the last claim was dropped or lost",
             ),
         };
+
         Some((call, PendingCall::End(token, ending)))
     }
 
@@ -198,25 +205,21 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
         }
     }
 
+    /// Takes the item out of the reply to a claim, or tells the caller whether its end was accepted.
     fn on_reply(&self, pending: PendingCall, reply: Result<Reply, Fault>) -> Result<Reply, Fault> {
-        match (pending, &reply) {
-            (PendingCall::Claim(token, ttl), _) => return self.on_claim(token, ttl, reply),
-            (
-                PendingCall::End(
-                    _,
-                    Ending {
-                        accepted: Some(accepted),
-                        ..
-                    },
-                ),
-                Ok(Reply::Int(ended)),
-            ) => {
-                // The caller may have gone away.
-                let _ = accepted.send(*ended == 1);
+        match pending {
+            PendingCall::Claim(token, ttl) => self.on_claim(token, ttl, reply),
+            PendingCall::Prolong => reply,
+            PendingCall::End(_, ending) => {
+                if let Some(accepted) = ending.accepted
+                    && let Ok(Reply::Int(ended)) = &reply
+                {
+                    // The caller may have gone away.
+                    let _ = accepted.send(*ended == 1);
+                }
+                reply
             }
-            _ => {}
         }
-        reply
     }
 }
 
@@ -237,20 +240,16 @@ pub(crate) const fn replicas_argument(config: &Config) -> &'static [u8] {
     if config.replicas() > 0 { b"1" } else { b"0" }
 }
 
+/// Returns the call that claims an item, with a fencing token of at least `proposal`.
 fn claim_call(keys: &Keys, attempts: u32, proposal: u64) -> ClaimCall {
-    let Keys {
-        items,
-        ready,
-        later,
-        claimed,
-        failed,
-        ..
-    } = keys;
-    let arguments = [attempts.into(), proposal].map(|number| number.to_string());
+    let [items, ready, later, claimed, failed, _] = keys.all();
+    let attempts = attempts.to_string();
+    let proposal = proposal.to_string();
+
     ClaimCall::new(
         &scripts::CLAIM,
         &[items, ready, later, claimed, failed],
-        &arguments.each_ref().map(String::as_bytes),
+        &[attempts.as_bytes(), proposal.as_bytes()],
         false,
     )
 }

@@ -20,6 +20,7 @@ pub(crate) async fn within<F: Future>(
             clock.sleep_until(deadline).await;
         }
     });
+
     match select(pin!(future), pin!(timer)).await {
         Either::Left((output, _)) => Some(output),
         Either::Right(_) => None,
@@ -29,10 +30,10 @@ pub(crate) async fn within<F: Future>(
 /// Returns a delay as a script takes it: milliseconds, rounded up, and few enough for the numbers of Lua.
 pub(crate) fn delay_argument(delay: Duration) -> String {
     // More than a thousand years.
-    const LONGEST: u128 = 1 << 45;
+    const MAX_MILLIS: u128 = 1 << 45;
     delay
         .as_nanos()
         .div_ceil(1_000_000)
-        .min(LONGEST)
+        .min(MAX_MILLIS)
         .to_string()
 }

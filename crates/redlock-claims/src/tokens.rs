@@ -41,9 +41,9 @@ enum Entry {
     /// The server has certainly given nothing to the token, and never will.
     Nothing { until: Instant },
     /// The item is on its way to the caller.
-    Answered { item: Item, until: Instant },
-    /// A caller has the item. The sender is told whether the server has accepted the end.
-    Delivered(End, Option<oneshot::Sender<bool>>),
+    Replied { item: Item, until: Instant },
+    /// A caller has the item.
+    Delivered(Ending),
 }
 
 /// How a claim ends.
@@ -54,35 +54,47 @@ pub(crate) struct Ending {
     pub(crate) accepted: Option<oneshot::Sender<bool>>,
 }
 
+impl State {
+    /// Counts a reply, and at times removes the entries of callers that went away. A cleanup comes after as many replies as the last one has left entries, so each reply costs the same.
+    fn clean_up_if_due(&mut self, now: Instant) {
+        if self.replies_until_cleanup > 0 {
+            self.replies_until_cleanup -= 1;
+            return;
+        }
+
+        self.entries.retain(|_, entry| match entry {
+            Entry::Nothing { until } | Entry::Replied { until, .. } => *until > now,
+            Entry::Delivered(_) => true,
+        });
+        self.replies_until_cleanup = self.entries.len();
+    }
+}
+
 impl Tokens {
     /// Notes the reply to a claim. The entry is forgotten after `until` if nothing asks for it.
     pub(crate) fn on_reply(&self, now: Instant, until: Instant, token: Token, item: Option<Item>) {
-        let State {
-            entries,
-            replies_until_cleanup,
-        } = &mut *self.lock();
-        // Entries of callers that went away may be left. A cleanup comes after as many replies as the last one has
-        // left entries, so each reply costs the same.
-        *replies_until_cleanup = replies_until_cleanup.checked_sub(1).unwrap_or_else(|| {
-            entries.retain(|_, entry| match entry {
-                Entry::Nothing { until } | Entry::Answered { until, .. } => *until > now,
-                Entry::Delivered(..) => true,
-            });
-            entries.len()
-        });
-        let entry = item.map_or(Entry::Nothing { until }, |item| Entry::Answered {
-            item,
-            until,
-        });
-        entries.insert(token, entry);
+        let mut state = self.lock();
+        state.clean_up_if_due(now);
+
+        let entry = match item {
+            Some(item) => Entry::Replied { item, until },
+            None => Entry::Nothing { until },
+        };
+        state.entries.insert(token, entry);
     }
 
     /// Returns the item of a token to its caller. From here on the attempt counts.
     pub(crate) fn deliver(&self, token: Token) -> Option<Item> {
         let entries = &mut self.lock().entries;
         let entry = entries.get_mut(&token)?;
-        match std::mem::replace(entry, Entry::Delivered(End::Dropped, None)) {
-            Entry::Answered { item, .. } => Some(item),
+
+        // Unless the caller sets another end, the claim counts as dropped.
+        let delivered = Entry::Delivered(Ending {
+            end: End::Dropped,
+            accepted: None,
+        });
+        match std::mem::replace(entry, delivered) {
+            Entry::Replied { item, .. } => Some(item),
             other => {
                 *entry = other;
                 None
@@ -94,8 +106,12 @@ impl Tokens {
     pub(crate) fn set_end(&self, token: Token, end: End) -> Option<oneshot::Receiver<bool>> {
         let entries = &mut self.lock().entries;
         let entry = entries.get_mut(&token)?;
+
         let (sender, accepted) = oneshot::channel();
-        *entry = Entry::Delivered(end, Some(sender));
+        *entry = Entry::Delivered(Ending {
+            end,
+            accepted: Some(sender),
+        });
         Some(accepted)
     }
 
@@ -104,8 +120,8 @@ impl Tokens {
     pub(crate) fn end(&self, token: Token) -> Option<Ending> {
         match self.lock().entries.remove(&token) {
             Some(Entry::Nothing { .. }) => None,
-            Some(Entry::Delivered(end, accepted)) => Some(Ending { end, accepted }),
-            Some(Entry::Answered { .. }) | None => Some(Ending {
+            Some(Entry::Delivered(ending)) => Some(ending),
+            Some(Entry::Replied { .. }) | None => Some(Ending {
                 end: End::Unused,
                 accepted: None,
             }),
@@ -113,10 +129,8 @@ impl Tokens {
     }
 
     /// Undoes [`end`](Self::end), so that its next call has the same result.
-    pub(crate) fn restore(&self, token: Token, Ending { end, accepted }: Ending) {
-        self.lock()
-            .entries
-            .insert(token, Entry::Delivered(end, accepted));
+    pub(crate) fn restore(&self, token: Token, ending: Ending) {
+        self.lock().entries.insert(token, Entry::Delivered(ending));
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -13,7 +13,6 @@ use redlock_driver::{Error as LeaseError, Reply, Runtime};
 use crate::claim::Claim;
 use crate::claims::Claims;
 use crate::error::Error;
-use crate::keys::Keys;
 use crate::scripts;
 use crate::time::within;
 
@@ -36,24 +35,34 @@ impl<R: Runtime> Claims<R> {
     /// As for [`try_claim`](Self::try_claim), with the reason why the last attempt has failed. An error that is
     /// not [transient](Error::is_transient) ends the wait at once.
     pub async fn claim_within(&self, patience: Duration) -> Result<Option<Claim<R>>, Error> {
-        let runtime = self.queue.scripts.runtime();
+        let scripts = &self.queue.scripts;
+        let runtime = scripts.runtime();
         let end = runtime.now().saturating_add(patience);
+
         let mut claimed = self.try_claim().await;
         if is_final(&claimed) || runtime.now() >= end {
             return claimed;
         }
+
+        // If the turn does not come in time, the claim after the wait is the last one.
         let mut turn = self.turn.try_lock();
         if turn.is_none() {
-            turn = within(&self.queue.scripts, end, self.turn.lock()).await;
+            turn = within(scripts, end, self.turn.lock()).await;
             claimed = self.try_claim().await;
         }
-        let mut waiter = self
-            .queue
-            .scripts
-            .idle_waiter(&self.queue.keys.added, self.config());
+
+        let mut waiter = scripts.idle_waiter(&self.queue.keys.added, self.config());
         while turn.is_some() && !is_final(&claimed) && runtime.now() < end {
-            let (manager, is_empty) = (self.manager.clone(), claimed.is_ok());
-            let due = self.queue.next_due().filter(|_| is_empty);
+            // Either the queue was empty, or the claim has failed with a transient error.
+            let is_empty = claimed.is_ok();
+            let due = if is_empty {
+                self.queue.next_due()
+            } else {
+                None
+            };
+
+            // The waiter needs the runtime, and this future may be polled elsewhere. So a task takes the waiter, and gives it back.
+            let manager = self.manager.clone();
             let wait = async move {
                 select(
                     pin!(manager.closing()),
@@ -62,49 +71,39 @@ impl<R: Runtime> Claims<R> {
                 .await;
                 waiter
             };
-            waiter = self
-                .queue
-                .scripts
-                .in_task(wait)
-                .await
-                .ok_or(LeaseError::NoRuntime)?;
+            waiter = scripts.in_task(wait).await.ok_or(LeaseError::NoRuntime)?;
+
             claimed = self.try_claim().await;
         }
+
         let was_in_line = waiter.is_in_line();
         drop(waiter);
         if was_in_line && matches!(claimed, Ok(Some(_))) {
             // If no task can be spawned, the other idle workers are not woken together, and take their items one by one.
-            let _ = self.queue.scripts.spawn(self.clone().wake_others());
+            let _ = scripts.spawn(self.clone().wake_others());
         }
+
         claimed
     }
 
     /// Wakes a waiting process for each item that can be claimed.
     async fn wake_others(self) {
-        let Keys {
-            items,
-            ready,
-            later,
-            claimed,
-            added,
-            ..
-        } = &self.queue.keys;
-        // The next worker in line takes one of the `items` without being woken.
-        if let Ok(Reply::Int(items @ 2..)) = self
-            .call(&scripts::BACKLOG, &[items, ready, later, claimed], &[])
-            .await
-        {
-            self.queue
-                .scripts
-                .wake_line(added, items.unsigned_abs() - 1)
-                .await;
+        let [items, ready, later, claimed, _, added] = self.queue.keys.all();
+        let keys = [items, ready, later, claimed];
+        let backlog = self.call(&scripts::BACKLOG, &keys, &[]).await;
+
+        // The next worker in line takes one item without being woken.
+        if let Ok(Reply::Int(count @ 2..)) = backlog {
+            let others = count.unsigned_abs() - 1;
+            self.queue.scripts.wake_line(added, others).await;
         }
     }
 }
 
 /// Whether waiting would not change the result.
 fn is_final<R: Runtime>(claimed: &Result<Option<Claim<R>>, Error>) -> bool {
-    claimed
-        .as_ref()
-        .map_or_else(|error| !error.is_transient(), Option::is_some)
+    match claimed {
+        Ok(claim) => claim.is_some(),
+        Err(error) => !error.is_transient(),
+    }
 }

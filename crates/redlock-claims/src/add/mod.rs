@@ -54,6 +54,7 @@ impl<R: Runtime> Claims<R> {
         cooperative(pin!(self.add_one(delay, id, payload.as_ref()))).await
     }
 
+    /// Adds one item. Without a delay it uses the call that the queue has prepared.
     async fn add_one(&self, delay: Duration, id: &str, payload: &[u8]) -> Result<Added, Error> {
         check_item(id, payload)?;
 
@@ -162,13 +163,9 @@ impl<R: Runtime> Claims<R> {
 
         let keys = self.queue.keys.all();
         let ttl = delay_argument(self.config().ttl().as_duration());
-        let is_new = self
-            .change(
-                &scripts::UPDATE,
-                &keys,
-                &[id.as_bytes(), payload, ttl.as_bytes()],
-            )
-            .await?;
+        let arguments = [id.as_bytes(), payload, ttl.as_bytes()];
+        let is_new = self.change(&scripts::UPDATE, &keys, &arguments).await?;
+
         Ok(if is_new { Added::New } else { Added::Known })
     }
 
@@ -187,13 +184,15 @@ impl<R: Runtime> Claims<R> {
         call: &ScriptCall,
         items: Vec<[Vec<u8>; 2]>,
     ) -> (usize, Result<Box<[u8]>, Error>) {
-        match self.queue.scripts.call_with_items(call, items).await {
-            Some((count, Ok(Reply::Text(digits)))) if digits.len() == count => (count, Ok(digits)),
-            Some((count, reply)) => (
-                count,
-                Err(Error::Server(reply.err().unwrap_or_else(unexpected))),
-            ),
-            None => (0, Err(LeaseError::NoRuntime.into())),
-        }
+        let Some((count, reply)) = self.queue.scripts.call_with_items(call, items).await else {
+            return (0, Err(LeaseError::NoRuntime.into()));
+        };
+
+        let digits = match reply {
+            Ok(Reply::Text(digits)) if digits.len() == count => Ok(digits),
+            Ok(_) => Err(Error::Server(unexpected())),
+            Err(fault) => Err(Error::Server(fault)),
+        };
+        (count, digits)
     }
 }

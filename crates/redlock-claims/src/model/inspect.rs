@@ -1,4 +1,6 @@
 //! Models the scripts that only read a queue.
+//!
+//! A *suspect* is an item that may have crashed its workers. One of them is claimed at a time.
 
 use std::ops::Bound;
 
@@ -7,6 +9,7 @@ use redlock_core::Reply;
 use super::items::{Bytes, Place, Queue, entry};
 
 impl Queue {
+    /// Counts the items that can be claimed at once.
     pub(super) fn backlog(&self, now: i64) -> Reply {
         let delayed = self
             .later
@@ -35,71 +38,87 @@ impl Queue {
 
     /// Returns the time of the first suspect, if it can be claimed.
     fn due_suspect(&self, now: i64) -> Option<i64> {
-        self.first_later(now)
-            .suspect
-            .filter(|_| !self.runs_one_alone(now))
-            .map(|(time, _)| time)
+        if self.runs_one_alone(now) {
+            return None;
+        }
+
+        self.first_later(now).suspect.map(|(time, _)| time)
     }
 
+    /// Replies the counts, and the age of the oldest item that can be claimed, or -1 for none. Replies 0 if the queue has never had an item.
     pub(super) fn status(&self, now: i64) -> Reply {
         if !self.is_used {
             return Reply::Int(0);
         }
-        let ready =
-            self.ready
-                .iter()
-                .take(MOST_READY)
-                .filter_map(|id| match self.items.get(id)?.place {
-                    Place::Ready(since) => Some(since),
-                    _ => None,
-                });
-        let later = self
-            .due_suspect(now)
-            .or_else(|| self.first_later(now).due());
-        let first = later
-            .into_iter()
-            .chain(self.claimed.first().map(|(time, _)| *time));
-        let oldest = first.filter(|time| *time <= now).chain(ready).min();
-        let age = oldest.map_or(-1, |since| now.saturating_sub(since).max(0));
-        Reply::Array(
-            self.counts(now)
-                .into_iter()
-                .chain([Reply::Int(age)])
-                .collect(),
-        )
+
+        let age = match self.oldest_since(now) {
+            Some(since) => now.saturating_sub(since).max(0),
+            None => -1,
+        };
+
+        let mut fields = self.counts(now);
+        fields.push(Reply::Int(age));
+        Reply::Array(fields)
     }
 
-    pub(super) fn list(&self, set: &[u8], most: i64, after: Option<(i64, Bytes)>) -> Reply {
+    /// Returns since when the oldest item waits that can be claimed.
+    fn oldest_since(&self, now: i64) -> Option<i64> {
+        // Items that were given back are at the front, so the first need not be the oldest.
+        let first_ready = self.ready.iter().take(MAX_READY);
+        let ready_times = first_ready.filter_map(|id| match self.items.get(id)?.place {
+            Place::Ready(since) => Some(since),
+            _ => None,
+        });
+
+        let first_later = self
+            .due_suspect(now)
+            .or_else(|| self.first_later(now).due());
+        let first_claim_end = self.claimed.first().map(|(time, _)| *time);
+        let due_times = [first_later, first_claim_end]
+            .into_iter()
+            .flatten()
+            .filter(|time| *time <= now);
+
+        due_times.chain(ready_times).min()
+    }
+
+    /// Replies a page of `claimed` or `failed`, behind the entry `after`. The last field of an entry is the id of a claimed item, or the reason of a failed one.
+    pub(super) fn list(&self, set: &[u8], max_items: i64, after: Option<(i64, Bytes)>) -> Reply {
         let is_claimed = set == b"claimed";
         let set = if is_claimed {
             &self.claimed
         } else {
             &self.failed
         };
-        let members = set.range((
-            after.map_or(Bound::Unbounded, Bound::Excluded),
-            Bound::Unbounded,
-        ));
-        let (mut page, mut size) = (Vec::new(), 0);
-        for ((time, member), _) in members.zip(0..most) {
-            let id = self
-                .tokens
-                .get(member)
-                .filter(|_| is_claimed)
-                .unwrap_or(member);
-            let Some(item) = self.items.get(id).filter(|_| size < PAGE_SIZE) else {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let members = set.range((start, Bound::Unbounded));
+
+        let mut page = Vec::new();
+        let mut size = 0;
+        for ((time, member), _) in members.zip(0..max_items) {
+            if size >= MAX_PAGE_BYTES {
+                break;
+            }
+
+            // The members of `claimed` are tokens, and those of `failed` are ids.
+            let id = match self.tokens.get(member) {
+                Some(id) if is_claimed => id,
+                _ => member,
+            };
+            let Some(item) = self.items.get(id) else {
                 break;
             };
-            let extra: &[u8] = if let Place::Failed(_, reason) = &item.place {
-                reason
-            } else {
-                id
+
+            let extra: &[u8] = match &item.place {
+                Place::Failed(_, reason) => reason,
+                _ => id,
             };
             let mut fields = entry(*time, member, &item.payload, item.attempts.unwrap_or(0));
             fields.push(Reply::Text(extra.into()));
             page.push(Reply::Array(fields));
             size += member.len() + item.payload.len() + extra.len();
         }
+
         Reply::Array(page)
     }
 }
@@ -109,7 +128,7 @@ fn count(count: usize) -> Reply {
 }
 
 /// Among how many ready items the oldest is looked for.
-const MOST_READY: usize = 256;
+const MAX_READY: usize = 256;
 
 /// A page ends when it has this many bytes.
-const PAGE_SIZE: usize = 256 * 1024;
+const MAX_PAGE_BYTES: usize = 256 * 1024;

@@ -1,4 +1,6 @@
 //! Keeps the items of one queue. Unlike on a server, a script is never executed in part, so each item is in one place.
+//!
+//! An item is moved by [`Queue::take`] and [`Queue::put`], which keep the lists in step with its [`Place`]. A *suspect* is an item that is back after crashes of its workers. It is handed out *alone*, while no other suspect is claimed, and is *put off* to `later` until then.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -22,6 +24,7 @@ pub(super) struct Queue {
     pub(super) failed: SortedSet,
     pub(super) fence: i64,
     pub(super) completed: i64,
+    /// Whether a ready item comes before the next delayed one.
     pub(super) is_turn_of_ready: bool,
     /// The token of the claim whose item was handed out alone.
     pub(super) alone: Option<Bytes>,
@@ -47,9 +50,11 @@ pub(super) struct Item {
 pub(super) enum Place {
     /// Since this time.
     Ready(i64),
+    /// Due at this time.
     Later(i64),
+    /// Until this time, by this token.
     Claimed(i64, Bytes),
-    /// With the reason.
+    /// Since this time, for this reason.
     Failed(i64, Bytes),
 }
 
@@ -63,6 +68,11 @@ pub(super) struct Step {
 }
 
 impl Step {
+    /// Fails if the server refuses writes. Called where the script writes first.
+    pub(super) fn check_writable(&self) -> Result<(), ServerError> {
+        self.writable.clone()
+    }
+
     /// Returns the place of an item that waits for a worker, and wakes the workers.
     const fn offer(&mut self, delay: i64) -> Place {
         self.wakes += 1;
@@ -75,6 +85,7 @@ impl Step {
 }
 
 impl Queue {
+    /// Adds an item unless its id is known, and returns whether it is new.
     pub(super) fn add(
         &mut self,
         step: &mut Step,
@@ -85,21 +96,20 @@ impl Queue {
         if self.items.contains_key(id) {
             return Ok(false);
         }
-        step.writable.clone()?;
+        step.check_writable()?;
+
+        let item = Item {
+            payload: payload.into(),
+            attempts: None,
+            place: step.offer(delay),
+            has_crashed: false,
+        };
+        self.put(id.into(), item);
         self.is_used = true;
-        let place = step.offer(delay);
-        self.put(
-            id.into(),
-            Item {
-                payload: payload.into(),
-                attempts: None,
-                place,
-                has_crashed: false,
-            },
-        );
         Ok(true)
     }
 
+    /// Adds an item, or gives a known one this payload and all attempts. Returns whether it is new.
     pub(super) fn update(
         &mut self,
         step: &mut Step,
@@ -109,119 +119,118 @@ impl Queue {
         let Some(item) = self.items.get_mut(id) else {
             return self.add(step, id, payload, 0);
         };
-        step.writable.clone()?;
-        let has_waited =
+        step.check_writable()?;
+
+        let was_put_off =
             item.has_crashed && matches!(item.place, Place::Later(time) if time < step.now);
-        (item.payload, item.attempts, item.has_crashed) = (payload.into(), None, false);
-        if has_waited && let Some((id, item)) = self.take(step, id)? {
+        item.payload = payload.into();
+        item.attempts = None;
+        item.has_crashed = false;
+
+        // With its new payload the item is no suspect, so it becomes a delayed item that is due.
+        if was_put_off && let Some((id, mut item)) = self.take(step, id)? {
             step.wakes += 1;
-            self.put(
-                id,
-                Item {
-                    place: Place::Later(step.now),
-                    ..item
-                },
-            );
+            item.place = Place::Later(step.now);
+            self.put(id, item);
         }
-        self.revive(step, id).map(|_| false)
+
+        self.revive(step, id)?;
+        Ok(false)
     }
 
+    /// Lets a claim end after `ttl`. Returns false if the token has no item.
     pub(super) fn prolong(
         &mut self,
         step: &Step,
         token: &[u8],
         ttl: i64,
     ) -> Result<bool, ServerError> {
+        // Taking the item out forgets that it runs alone, but its claim goes on.
         let alone = self.alone.clone();
-        let Some((id, item)) = self.take_claimed(step, token)? else {
+        let Some((id, mut item)) = self.take_claimed(step, token)? else {
             return Ok(false);
         };
-        self.put(
-            id,
-            Item {
-                place: Place::Claimed(step.now.saturating_add(ttl), token.into()),
-                ..item
-            },
-        );
+
+        item.place = Place::Claimed(step.now.saturating_add(ttl), token.into());
+        self.put(id, item);
         self.alone = alone;
         Ok(true)
     }
 
+    /// Deletes the item of a claim, or queues it again if it was updated meanwhile. Returns false if the token has no item.
     pub(super) fn complete(&mut self, step: &mut Step, token: &[u8]) -> Result<bool, ServerError> {
-        let Some((id, item)) = self.end_claim(step, token)? else {
+        let Some((id, mut item)) = self.end_claim(step, token)? else {
             return Ok(false);
         };
         self.completed += 1;
-        if item.attempts.is_none() {
-            self.put(
-                id,
-                Item {
-                    place: step.offer(0),
-                    ..item
-                },
-            );
+
+        let was_updated = item.attempts.is_none();
+        if was_updated {
+            item.place = step.offer(0);
+            self.put(id, item);
         }
+
         Ok(true)
     }
 
+    /// Ends a claim, and queues its item again, or after its last attempt sets it aside with `reason`. `attempt` is `failed`, `dropped`, or `unused` if it does not count. Returns false if the token has no item.
     pub(super) fn give_back(
         &mut self,
         step: &mut Step,
         token: &[u8],
         delay: i64,
         attempt: &[u8],
-        most: i64,
+        max_attempts: i64,
         reason: &[u8],
     ) -> Result<bool, ServerError> {
         let is_unused = attempt == b"unused";
-        let has_crashed =
-            attempt == b"dropped" || (is_unused && self.alone.as_deref() == Some(token));
-        let Some((id, item)) = self.end_claim(step, token)? else {
+        let is_dropped = attempt == b"dropped";
+        let ran_alone = self.alone.as_deref() == Some(token);
+        let Some((id, mut item)) = self.end_claim(step, token)? else {
             return Ok(false);
         };
-        let attempts = item
-            .attempts
-            .map_or(0, |attempts| attempts - i64::from(is_unused));
-        let mut place = if attempts >= most {
+
+        let attempts = match item.attempts {
+            Some(attempts) if is_unused => attempts - 1,
+            Some(attempts) => attempts,
+            // The item was updated during its claim.
+            None => 0,
+        };
+        item.attempts = Some(attempts);
+        // A suspect that is given back unused stays one.
+        item.has_crashed = is_dropped || (is_unused && ran_alone);
+        item.place = if attempts >= max_attempts {
             Place::Failed(step.now, reason.into())
         } else {
             step.offer(delay)
         };
-        let is_suspect = attempt == b"dropped" && goes_alone(attempts, most);
-        if is_suspect && matches!(place, Place::Ready(_)) && self.ready.len() >= MOST_IN_A_ROW {
-            place = self.put_off(step.now, self.first_later(step.now).due());
+
+        // An item that is given back goes to the front of `ready`. Suspects must not pile up there.
+        let is_suspect = is_dropped && goes_alone(attempts, max_attempts);
+        let is_ready = matches!(item.place, Place::Ready(_));
+        if is_suspect && is_ready && self.ready.len() >= MAX_SUSPECTS_IN_A_ROW {
+            item.place = self.put_off(step.now, self.first_later(step.now).due());
         }
-        self.put(
-            id,
-            Item {
-                attempts: Some(attempts),
-                place,
-                has_crashed,
-                ..item
-            },
-        );
+
+        self.put(id, item);
         Ok(true)
     }
 
+    /// Queues an item that was set aside, with all attempts. Returns false if there is none.
     pub(super) fn revive(&mut self, step: &mut Step, id: &[u8]) -> Result<bool, ServerError> {
-        if self
-            .items
-            .get(id)
-            .is_some_and(|item| matches!(item.place, Place::Failed(..)))
-            && let Some((id, item)) = self.take(step, id)?
-        {
-            self.put(
-                id,
-                Item {
-                    attempts: None,
-                    place: step.offer(0),
-                    has_crashed: false,
-                    ..item
-                },
-            );
-            return Ok(true);
+        let place = self.items.get(id).map(|item| &item.place);
+        if !matches!(place, Some(Place::Failed(..))) {
+            return Ok(false);
         }
-        Ok(false)
+        let Some((id, mut item)) = self.take(step, id)? else {
+            return Ok(false);
+        };
+
+        item.attempts = None;
+        item.place = step.offer(0);
+        item.has_crashed = false;
+        self.put(id, item);
+        Ok(true)
     }
 
     pub(super) fn remove(&mut self, step: &mut Step, id: &[u8]) -> Result<bool, ServerError> {
@@ -249,23 +258,25 @@ impl Queue {
         step: &Step,
         token: &[u8],
     ) -> Result<Option<(Bytes, Item)>, ServerError> {
-        self.tokens
-            .get(token)
-            .cloned()
-            .map_or(Ok(None), |id| self.take(step, &id))
+        match self.tokens.get(token).cloned() {
+            Some(id) => self.take(step, &id),
+            None => Ok(None),
+        }
     }
 
+    /// Removes an item from the queue and from the list of its place, and returns it with its id.
     pub(super) fn take(
         &mut self,
         step: &Step,
         id: &[u8],
     ) -> Result<Option<(Bytes, Item)>, ServerError> {
         if self.items.contains_key(id) {
-            step.writable.clone()?;
+            step.check_writable()?;
         }
         let Some((id, item)) = self.items.remove_entry(id) else {
             return Ok(None);
         };
+
         match &item.place {
             Place::Ready(_) => {
                 if let Some(index) = self.ready.iter().position(|ready| *ready == id) {
@@ -280,9 +291,11 @@ impl Queue {
                 self.alone.take_if(|alone| alone == token);
             }
         }
+
         Ok(Some((id, item)))
     }
 
+    /// Stores an item, and adds it to the list of its place.
     pub(super) fn put(&mut self, id: Bytes, item: Item) {
         let member = Arc::clone(&id);
         match &item.place {
@@ -296,6 +309,7 @@ impl Queue {
                 self.tokens.insert(Arc::clone(token), member);
             }
         }
+
         self.items.insert(id, item);
     }
 }
@@ -312,9 +326,10 @@ pub(super) fn entry(number: i64, id: &[u8], payload: &[u8], attempt: i64) -> Vec
 }
 
 /// Whether an item that is back after a crash is a suspect.
-pub(super) const fn goes_alone(attempts: i64, most: i64) -> bool {
-    attempts >= if most > 2 { 2 } else { 1 }
+pub(super) const fn goes_alone(attempts: i64, max_attempts: i64) -> bool {
+    let min_attempts = if max_attempts > 2 { 2 } else { 1 };
+    attempts >= min_attempts
 }
 
 /// How many suspects another item has before it at most.
-pub(super) const MOST_IN_A_ROW: usize = 32;
+pub(super) const MAX_SUSPECTS_IN_A_ROW: usize = 32;

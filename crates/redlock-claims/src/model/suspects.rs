@@ -1,4 +1,6 @@
 //! Models how suspects wait in `later`, before the delayed items.
+//!
+//! A *suspect* is an item that may have crashed its workers. Suspects have times in the past, up to `Queue::suspects`, and the delayed items have later ones.
 
 use super::items::{Bytes, Place, Queue};
 
@@ -16,6 +18,7 @@ impl FirstLater {
 }
 
 impl Queue {
+    /// Returns the first suspect and the first delayed item.
     pub(super) fn first_later(&self, now: i64) -> FirstLater {
         let first_delayed = self.first_delayed_time(now);
         FirstLater {
@@ -34,18 +37,17 @@ impl Queue {
 
     /// Returns the time from which the entries of `later` are no suspects.
     pub(super) fn first_delayed_time(&self, now: i64) -> i64 {
-        self.suspects
-            .filter(|limit| *limit < now)
-            .map_or(i64::MIN, |limit| limit + 1)
+        match self.suspects {
+            Some(limit) if limit < now => limit + 1,
+            _ => i64::MIN,
+        }
     }
 
-    /// Returns the place behind all other suspects. `due` is the time of the first delayed item.
+    /// Makes a place behind all other suspects. `due` is the time of the first delayed item.
     pub(super) fn put_off(&mut self, now: i64, due: Option<i64>) -> Place {
-        Place::Later(
-            *self
-                .suspects
-                .insert(now.min(due.unwrap_or(now)).saturating_sub(1)),
-        )
+        let time = now.min(due.unwrap_or(now)).saturating_sub(1);
+        self.suspects = Some(time);
+        Place::Later(time)
     }
 
     /// Whether the item that was handed out alone has a claim that has not run out.
