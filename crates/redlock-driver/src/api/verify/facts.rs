@@ -29,7 +29,21 @@ pub struct NodeFacts {
 }
 
 /// The name of a server, and its facts or why there are none.
-type ServerReport = (Arc<str>, Result<ServerFacts, Cause>);
+pub(super) type ServerReport = (Arc<str>, Result<ServerFacts, Cause>);
+
+/// Combines the facts of a node's servers. Fails with the first error, and names the shard in it.
+fn worst_facts(node: &Arc<str>, servers: Vec<ServerReport>) -> Result<Option<ServerFacts>, Cause> {
+    let mut all = Vec::new();
+    for (server, facts) in servers {
+        match facts {
+            Ok(facts) => all.push(facts),
+            Err(cause) if server == *node => return Err(cause),
+            Err(cause) => return Err(cause.at(Party::Shard, &server)),
+        }
+    }
+
+    Ok(all.into_iter().reduce(ServerFacts::or_worse))
+}
 
 impl NodeFacts {
     /// Combines what the servers of a node report.
@@ -39,22 +53,17 @@ impl NodeFacts {
         check: Result<(), Cause>,
         min_ttl: Duration,
     ) -> Self {
-        let shards = servers.iter().flatten().filter(|(shard, _)| *shard != name);
-        let shards = shards
-            .filter_map(|(shard, facts)| Some((Arc::clone(shard), facts.clone().ok()?)))
-            .collect();
-        let named = |(shard, facts): ServerReport| {
-            facts.map_err(|cause| {
-                if shard == name {
-                    cause
-                } else {
-                    cause.at(Party::Shard, &shard)
-                }
-            })
-        };
-        let all: Result<Vec<_>, _> =
-            servers.and_then(|servers| servers.into_iter().map(named).collect());
-        let server = all.map(|all| all.into_iter().reduce(ServerFacts::or_worse));
+        // The only server of a node has the name of the node. The shards of a cluster have their own.
+        let mut shards = Vec::new();
+        for (server, facts) in servers.iter().flatten() {
+            if *server != name
+                && let Ok(facts) = facts
+            {
+                shards.push((Arc::clone(server), facts.clone()));
+            }
+        }
+
+        let server = servers.and_then(|servers| worst_facts(&name, servers));
         Self {
             name,
             server,
@@ -67,13 +76,13 @@ impl NodeFacts {
 
     /// Returns each server that has replied, with its name.
     pub(super) fn servers(&self) -> impl Iterator<Item = (&Arc<str>, &ServerFacts)> {
-        let only = self
-            .server
-            .iter()
-            .flatten()
-            .filter(|_| self.shards.is_empty());
-        only.map(|server| (&self.name, server))
-            .chain(self.shards.iter().map(|(name, server)| (name, server)))
+        let only = match &self.server {
+            Ok(Some(server)) if self.shards.is_empty() => Some((&self.name, server)),
+            _ => None,
+        };
+        let shards = self.shards.iter().map(|(name, server)| (name, server));
+
+        only.into_iter().chain(shards)
     }
 }
 
@@ -160,30 +169,25 @@ pub enum Role {
     Replica,
 }
 
+/// Whether a server deletes keys when its memory is full, from the best case to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Eviction {
+    Never,
+    /// Its policy allows it, but it has no memory limit.
+    WithoutLimit,
+    Possible,
+}
+
 impl ServerFacts {
     /// Parses the reply to `INFO`. Missing fields keep their defaults.
     pub(super) fn from_info(info: &str) -> Self {
         let info = InfoFields(info);
         let field = |name: &str| info.get(name);
-        // For compatibility, forks report an old Redis version, and their own version in another field.
-        let fork = |name: &&str| {
-            field(&format!("{name}_version")).map(|version| format!("{name} {version}"))
-        };
-        let redis = || {
-            Some(format!(
-                "{} {}",
-                field("server_name").unwrap_or("redis"),
-                field("redis_version")?
-            ))
-        };
         let role = field("role");
+
         Self {
             run_id: field(RUN_ID).unwrap_or_default().to_owned(),
-            version: FORKS
-                .iter()
-                .find_map(fork)
-                .or_else(redis)
-                .unwrap_or_default(),
+            version: version(info),
             // An unknown role counts as a replica, because a lease needs a primary.
             role: match role {
                 Some("master" | "primary") | None => Role::Primary,
@@ -220,21 +224,43 @@ impl ServerFacts {
         self.active_replication |= other.active_replication;
         self.uptime = self.uptime.min(other.uptime);
         self.appendonly &= other.appendonly;
-        if other.may_evict() > self.may_evict() {
-            (self.maxmemory, self.maxmemory_policy) = (other.maxmemory, other.maxmemory_policy);
+        if other.eviction() > self.eviction() {
+            self.maxmemory = other.maxmemory;
+            self.maxmemory_policy = other.maxmemory_policy;
         }
         self.missing.extend(other.missing);
         self
     }
 
-    /// Whether the server deletes keys when its memory is full, and whether that can happen.
-    pub(super) fn may_evict(&self) -> (bool, bool) {
-        let evicts = !matches!(&*self.maxmemory_policy, "" | "noeviction");
-        (evicts, evicts && self.maxmemory > 0)
+    pub(super) fn eviction(&self) -> Eviction {
+        if matches!(&*self.maxmemory_policy, "" | "noeviction") {
+            Eviction::Never
+        } else if self.maxmemory == 0 {
+            Eviction::WithoutLimit
+        } else {
+            Eviction::Possible
+        }
     }
 }
 
-/// Reads lines such as `slave0:ip=10.0.0.7,port=6379,state=online,offset=4711,lag=0`.
+/// Returns the kind and the version of a server, or an empty text if it reports none.
+fn version(info: InfoFields<'_>) -> String {
+    // For compatibility, forks report an old Redis version, and their own version in another field.
+    for fork in FORKS {
+        if let Some(version) = info.get(&format!("{fork}_version")) {
+            return format!("{fork} {version}");
+        }
+    }
+
+    let name = info.get("server_name").unwrap_or("redis");
+    match info.get("redis_version") {
+        Some(version) => format!("{name} {version}"),
+        None => String::new(),
+    }
+}
+
+/// Returns the addresses of the replicas that are not in sync, from lines such as
+/// `slave0:ip=10.0.0.7,port=6379,state=online,offset=4711,lag=0`.
 ///
 /// A replica reports its offset once a second, and `lag` counts the seconds since then. After a full copy it is `online`, but
 /// gets writes only from its next report on. That shows here only if it has not reported before.
@@ -244,16 +270,19 @@ fn replicas_behind(info: InfoFields<'_>) -> Vec<String> {
             line.split(',')
                 .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
         };
+
         let has_no_offset = field("offset") == Some("0") && info.number("master_repl_offset") > 0;
         let lags = field("lag")
             .and_then(|lag| lag.parse::<u64>().ok())
             .is_some_and(|lag| lag > 2);
-        (field("state")? != "online" || has_no_offset || lags).then_some(format!(
-            "{}:{}",
-            field("ip")?,
-            field("port")?
-        ))
+        let is_online = field("state")? == "online";
+        if is_online && !has_no_offset && !lags {
+            return None;
+        }
+
+        Some(format!("{}:{}", field("ip")?, field("port")?))
     };
+
     (0..)
         .map_while(|number: u32| info.get(&format!("slave{number}")))
         .filter_map(behind)
@@ -279,7 +308,8 @@ mod tests {
             (facts.maxmemory, facts.maxmemory_policy.as_str()),
             (100, "allkeys-lru")
         );
-        assert!(facts.appendonly && facts.role == Role::Replica);
+        assert!(facts.appendonly);
+        assert_eq!(facts.role, Role::Replica);
     }
 
     #[test]
@@ -360,8 +390,8 @@ mod tests {
             || shard("role:slave\naof_enabled:0\nmaxmemory:1\nmaxmemory_policy:allkeys-lru");
         for both in [sound().or_worse(other()), other().or_worse(sound())] {
             assert_eq!(
-                (both.role, both.appendonly, both.may_evict()),
-                (Role::Replica, false, (true, true))
+                (both.role, both.appendonly, both.eviction()),
+                (Role::Replica, false, Eviction::Possible)
             );
         }
     }

@@ -17,6 +17,17 @@ pub struct Finding {
     pub kind: FindingKind,
 }
 
+impl Finding {
+    /// Makes a finding about one node.
+    pub(super) fn at(node: &Arc<str>, severity: Severity, kind: FindingKind) -> Self {
+        Self {
+            severity,
+            nodes: vec![Arc::clone(node)],
+            kind,
+        }
+    }
+}
+
 /// How serious a [`Finding`] is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]

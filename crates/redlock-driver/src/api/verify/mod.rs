@@ -1,4 +1,6 @@
 //! Checks whether a set of nodes is suitable for leases: asks the servers, and turns their replies into findings.
+//!
+//! Besides reading the settings of each server, it acquires, extends and releases a *trial lease* on a random key there.
 
 mod facts;
 mod finding;
@@ -19,6 +21,7 @@ use redlock_core::{
     Outcome,
 };
 
+use self::facts::ServerReport;
 pub use self::facts::{NodeFacts, Role, ServerFacts};
 pub use self::finding::{Finding, FindingKind, Severity};
 pub use self::texts::remedy;
@@ -107,112 +110,136 @@ impl<R: Runtime> Manager<R> {
         cooperative(pin!(self.examine_nodes(limit, trial))).await
     }
 
+    /// Queries all nodes and tries a lease at each, in a task, and makes the report.
     async fn examine_nodes(&self, limit: Duration, trial: &Trial) -> Result<TopologyReport, Error> {
         self.check_process()?;
-        let (runtime, nodes) = (self.runtime().clone(), Arc::clone(self.nodes()));
-        if trial.has_fencing() && nodes.len() > 1 && !nodes.iter().all(Node::supports_extras) {
-            return Err(FencingUnsupported { nodes: nodes.len() }.into());
-        }
+        let by_clock = self.trial_fences_by_clock(trial)?;
+
+        let runtime = self.runtime().clone();
+        let nodes = Arc::clone(self.nodes());
         let deadline = runtime.now().saturating_add(limit);
-        let by_clock = nodes.len() > 1 || self.config().fencing_by_clock();
+        let operation_timeout = self.config().operation_timeout();
+        let leases = TrialLeases::new(&runtime, &nodes, limit, trial, by_clock)?;
+
+        // Runs in a task of the runtime, because timers work only there. The task releases the trial leases even if the
+        // caller drops its future.
+        let (sender, examined) = oneshot::channel();
+        let examine = async move {
+            let queries = nodes
+                .iter()
+                .map(|node| query_node(&runtime, node, deadline, operation_timeout));
+            let (queried, tried) = join(join_all(queries), leases.hold(&runtime, deadline)).await;
+            let (mut facts, slow_connections): (Vec<_>, Vec<_>) = queried.into_iter().unzip();
+
+            // `down_after` is known only while the sentinels are followed, so it is read before the trial leases are
+            // dropped.
+            for (facts, node) in facts.iter_mut().zip(nodes.iter()) {
+                facts.down_after = node.down_after();
+            }
+
+            // The caller may have dropped its future.
+            let _ = sender.send((facts, tried, slow_connections));
+        };
+        fork::spawn(self.runtime(), examine).map_err(|_| Error::NoRuntime)?;
+
+        // If the task ends without a result, its runtime has stopped.
+        let (facts, tried, slow_connections) = examined.await.map_err(|_| Error::NoRuntime)?;
+
+        let mut report = TopologyReport::new(facts, &tried, self.config(), trial.has_fencing());
+        report
+            .findings
+            .extend(slow_connections.into_iter().flatten());
+        Ok(report)
+    }
+
+    /// Returns whether the trial leases propose their fencing tokens from the clock. Fails if the nodes do not support the fencing that this manager's leases would use.
+    fn trial_fences_by_clock(&self, trial: &Trial) -> Result<bool, FencingUnsupported> {
+        let nodes = self.nodes();
+        let unsupported = FencingUnsupported { nodes: nodes.len() };
         let refuses_clock = nodes
             .iter()
             .any(|node| node.abilities().refuses_fencing_by_clock);
-        if by_clock && refuses_clock && nodes.len() == 1 {
-            return Err(FencingUnsupported { nodes: 1 }.into());
+
+        // On several nodes, the client always proposes a number, as an extra of its command.
+        if nodes.len() > 1 {
+            if trial.has_fencing() && !nodes.iter().all(Node::supports_extras) {
+                return Err(unsupported);
+            }
+            return Ok(!refuses_clock);
         }
-        let leases = TrialLeases::new(&runtime, &nodes, limit, trial, by_clock && !refuses_clock)?;
-        let (sender, looked) = oneshot::channel();
-        let (spawner, operation_timeout) = (runtime.clone(), self.config().operation_timeout());
-        // Runs in a task of the runtime, because timers work only there. The task releases the trial leases even if the
-        // caller drops its future.
-        let look = async move {
-            let queries = join_all(
-                nodes
-                    .iter()
-                    .map(|node| query(&runtime, node, deadline, operation_timeout)),
-            );
-            let (mut facts, tried) = join(queries, leases.hold(&runtime, deadline)).await;
-            // `down_after` is known only while the sentinels are followed, so it is read before the trial leases are
-            // dropped.
-            facts
-                .iter_mut()
-                .zip(nodes.iter())
-                .for_each(|((facts, _), node)| facts.down_after = node.down_after());
-            // The caller may have dropped its future.
-            let _ = sender.send((facts, tried));
-        };
-        fork::spawn(&spawner, look).map_err(|_| Error::NoRuntime)?;
-        // If the task ends without a result, its runtime has stopped.
-        let (nodes, tried) = looked.await.map_err(|oneshot::Canceled| Error::NoRuntime)?;
-        let (nodes, slow): (_, Vec<_>) = nodes.into_iter().unzip();
-        let mut report = TopologyReport::new(nodes, &tried, self.config(), trial.has_fencing());
-        report.findings.extend(slow.into_iter().flatten());
-        Ok(report)
+
+        let by_clock = self.config().fencing_by_clock();
+        if by_clock && refuses_clock {
+            return Err(unsupported);
+        }
+        Ok(by_clock)
     }
 }
 
 /// Returns the facts of a node, and a finding if connecting to one of its servers takes longer than `operation_timeout`.
-async fn query<R: Runtime>(
+async fn query_node<R: Runtime>(
     runtime: &R,
     node: &Node,
     deadline: Instant,
     operation_timeout: Duration,
 ) -> (NodeFacts, Option<Finding>) {
-    let slowest = &Mutex::new(None);
-    let note_time = || {
-        let (time, mut slowest) = (node.time_to_connect(), lock(slowest));
-        *slowest = time.max(slowest.take());
+    let connect_times = Mutex::new(Vec::new());
+    let on_connected = || {
+        if let Some(time_and_steps) = node.time_to_connect() {
+            lock(&connect_times).push(time_and_steps);
+        }
     };
-    let explain = |cause| node.explain_query_timeout(None, cause);
-    let servers = async {
-        let primaries = node
-            .diagnose_tls(
-                runtime,
-                deadline,
-                within(runtime, deadline, node.primaries()),
-            )
-            .await;
-        let queries = primaries
-            .inspect(|_| note_time())
-            .map_err(explain)?
-            .into_iter()
-            .map(|(name, connection)| async {
-                let clock = runtime.clone();
-                let query = async {
-                    let connection = connection.await.inspect(|_| note_time())?;
-                    query::query(Arc::new(move || clock.now()), connection).await
-                };
-                let mut server = node
-                    .diagnose_tls(runtime, deadline, within(runtime, deadline, query))
-                    .await
-                    .map_err(explain);
-                if let Ok(server) = &mut server {
-                    // The reply came from one shard, but the node reaches all of them.
-                    server.shard &= !node.is_cluster();
-                }
-                (name, server)
-            });
-        Ok(join_all(queries).await)
-    };
+
+    let servers = query_servers(runtime, node, deadline, &on_connected);
     let (servers, check) = join(servers, within(runtime, deadline, node.check())).await;
-    let slow = lock(slowest)
-        .take()
-        .filter(|(time, _)| *time > operation_timeout)
-        .map(|(time, steps)| Finding {
-            severity: Severity::Warning,
-            nodes: vec![Arc::clone(node.name())],
-            kind: FindingKind::SlowConnection { time, steps },
+
+    let slowest = lock(&connect_times).drain(..).max();
+    let finding = match slowest {
+        Some((time, steps)) if time > operation_timeout => {
+            let kind = FindingKind::SlowConnection { time, steps };
+            Some(Finding::at(node.name(), Severity::Warning, kind))
+        }
+        _ => None,
+    };
+
+    let name = Arc::clone(node.name());
+    let facts = NodeFacts::new(name, servers, check, node.abilities().min_ttl);
+    (facts, finding)
+}
+
+/// Finds the primaries of a node, and asks each for its facts. Calls `on_connected` after each step that may have opened a connection.
+async fn query_servers<R: Runtime>(
+    runtime: &R,
+    node: &Node,
+    deadline: Instant,
+    on_connected: &impl Fn(),
+) -> Result<Vec<ServerReport>, Cause> {
+    let explain = |cause| node.explain_query_timeout(None, cause);
+
+    let find_primaries = within(runtime, deadline, node.primaries());
+    let primaries = node.diagnose_tls(runtime, deadline, find_primaries).await;
+    let primaries = primaries.map_err(explain)?;
+    on_connected();
+
+    let queries = primaries.into_iter().map(|(name, connection)| async {
+        let clock = runtime.clone();
+        let query = within(runtime, deadline, async {
+            let connection = connection.await?;
+            on_connected();
+            query::query(Arc::new(move || clock.now()), connection).await
         });
-    (
-        NodeFacts::new(
-            Arc::clone(node.name()),
-            servers,
-            check,
-            node.abilities().min_ttl,
-        ),
-        slow,
-    )
+        let mut server = node.diagnose_tls(runtime, deadline, query).await;
+
+        // The reply came from one shard, but the node of a cluster reaches all of them.
+        if node.is_cluster()
+            && let Ok(server) = &mut server
+        {
+            server.shard = false;
+        }
+        (name, server.map_err(explain))
+    });
+
+    Ok(join_all(queries).await)
 }
 
 /// Sends a command on `key`. Returns `None` if the node is not a Redis server.
@@ -221,7 +248,8 @@ fn call(
     key: &str,
     command: &redis::Cmd,
 ) -> Option<impl Future<Output = Result<(), Cause>> + Send + 'static + use<>> {
-    let (connection, command) = (node.open(key)?, command.clone());
+    let connection = node.open(key)?;
+    let command = command.clone();
     Some(async { query::call(connection.await?, command).await })
 }
 
@@ -238,13 +266,27 @@ async fn within<T>(
 /// One trial lease for each node, all with the same key. If two nodes are one server, the second acquire finds the key
 /// taken. A cluster gets one for each primary.
 struct TrialLeases<R> {
-    nodes: Vec<(Node, Manager<R>)>,
+    nodes: Vec<TrialNode<R>>,
     key: Arc<str>,
     has_fencing: bool,
     ttl: Duration,
 }
 
+/// A node, and a manager that has only that node.
+struct TrialNode<R> {
+    node: Node,
+    manager: Manager<R>,
+}
+
+/// The trial at one primary, after its acquire.
+struct BegunTrial<R: Runtime> {
+    key: String,
+    /// `None` if the acquire had no result in time.
+    lease: Option<Result<Lease<R>, Tried>>,
+}
+
 impl<R: Runtime> TrialLeases<R> {
+    /// Makes a manager for each node, with times that fit into `limit`. Nothing is sent yet.
     fn new(
         runtime: &R,
         nodes: &[Node],
@@ -254,7 +296,7 @@ impl<R: Runtime> TrialLeases<R> {
     ) -> Result<Self, Error> {
         let key = trial.key()?;
 
-        let ttl = limit.clamp(SHORTEST_TTL, LONGEST_TTL);
+        let ttl = limit.clamp(MIN_TTL, MAX_TTL);
         let config = Config::builder()
             .ttl(ttl)
             .operation_timeout((limit / 2).max(Duration::from_millis(1)))
@@ -262,16 +304,16 @@ impl<R: Runtime> TrialLeases<R> {
             // The trial takes its fencing token in the same way as the leases of the manager.
             .fencing_by_clock(by_clock)
             .build()?;
-        let manager = |node: &Node| {
+
+        let mut trial_nodes = Vec::new();
+        for node in nodes {
             let node = node.build_sibling();
-            Ok((
-                node.clone(),
-                Manager::new(runtime.clone(), [node].into(), config.clone())?,
-            ))
-        };
-        let nodes = nodes.iter().map(manager).collect::<Result<_, Error>>()?;
+            let manager = Manager::new(runtime.clone(), [node.clone()].into(), config.clone())?;
+            trial_nodes.push(TrialNode { node, manager });
+        }
+
         Ok(Self {
-            nodes,
+            nodes: trial_nodes,
             key: key.into(),
             has_fencing: trial.has_fencing(),
             ttl,
@@ -280,49 +322,66 @@ impl<R: Runtime> TrialLeases<R> {
 
     /// Acquires the leases, and releases them when all nodes have replied.
     async fn hold(&self, runtime: &R, deadline: Instant) -> Vec<Tried> {
-        let taken = self.nodes.iter().map(|(node, manager)| async move {
-            let keys = within(
-                runtime,
-                deadline,
-                node.key_for_each_primary(Trial::keys_like(&self.key)),
-            )
-            .await?;
-            let leases = keys.into_iter().map(|key| async move {
-                (
-                    timeout::timeout_at(runtime, deadline, self.acquire(node, manager, &key)).await,
-                    key,
-                )
-            });
-            Ok(join_all(leases).await)
-        });
-        let ended = join_all(taken).await.into_iter().zip(&self.nodes).map(
-            |(leases, (node, _))| async move {
-                let leases = match leases {
-                    Ok(leases) => leases.into_iter(),
-                    Err(cause) => return Tried::Failed(Operation::Acquire, cause),
-                };
-                let tried = join_all(
-                    leases.map(|(lease, key)| self.end(runtime, deadline, node, key, lease)),
-                )
-                .await;
-                tried
-                    .into_iter()
-                    .find(|tried| *tried != Tried::Held)
-                    .unwrap_or(Tried::Held)
-            },
-        );
-        join_all(ended).await
+        let acquires = self
+            .nodes
+            .iter()
+            .map(|at| self.begin_at(runtime, deadline, at));
+        let begun = join_all(acquires).await;
+
+        let ends = begun
+            .into_iter()
+            .zip(&self.nodes)
+            .map(|(trials, at)| self.end_at(runtime, deadline, &at.node, trials));
+        join_all(ends).await
     }
 
-    /// Ends the trial with this key. `lease` is `None` if the acquire had no result in time.
+    /// Acquires a lease at each primary of one node. Fails if the primaries cannot be found.
+    async fn begin_at(
+        &self,
+        runtime: &R,
+        deadline: Instant,
+        at: &TrialNode<R>,
+    ) -> Result<Vec<BegunTrial<R>>, Cause> {
+        let find_keys = at.node.key_for_each_primary(Trial::keys_like(&self.key));
+        let keys = within(runtime, deadline, find_keys).await?;
+
+        let trials = keys.into_iter().map(|key| async move {
+            let acquire = self.acquire(&at.node, &at.manager, &key);
+            let lease = timeout::timeout_at(runtime, deadline, acquire).await;
+            BegunTrial { key, lease }
+        });
+        Ok(join_all(trials).await)
+    }
+
+    /// Ends the trials of one node, and returns the first that has not succeeded, if any.
+    async fn end_at(
+        &self,
+        runtime: &R,
+        deadline: Instant,
+        node: &Node,
+        trials: Result<Vec<BegunTrial<R>>, Cause>,
+    ) -> Tried {
+        let trials = match trials {
+            Ok(trials) => trials,
+            Err(cause) => return Tried::Failed(Operation::Acquire, cause),
+        };
+
+        let end = |trial| self.end(runtime, deadline, node, trial);
+        let results = join_all(trials.into_iter().map(end)).await;
+
+        let failure = results.into_iter().find(|tried| *tried != Tried::Held);
+        failure.unwrap_or(Tried::Held)
+    }
+
+    /// Extends and releases the lease of one trial, and deletes its fencing counter.
     async fn end(
         &self,
         runtime: &R,
         deadline: Instant,
         node: &Node,
-        key: String,
-        lease: Option<Result<Lease<R>, Tried>>,
+        trial: BegunTrial<R>,
     ) -> Tried {
+        let BegunTrial { key, lease } = trial;
         let tried = match lease {
             Some(Ok(lease)) => self.extend_and_release(runtime, deadline, lease).await,
             Some(Err(tried)) => tried,
@@ -331,13 +390,14 @@ impl<R: Runtime> TrialLeases<R> {
                 node.explain_timeout(Some(&key), Cause::new(CauseKind::Timeout)),
             ),
         };
-        if let Some(delete) = self
-            .fence(&key)
-            .and_then(|fence| call(node, &key, cmd("DEL").arg(&*fence)))
+
+        if let Some(fence) = self.fence(&key)
+            && let Some(delete) = call(node, &key, cmd("DEL").arg(&*fence))
         {
             // If this fails, the counter expires with its ttl.
             let _ = timeout::timeout_at(runtime, deadline, delete).await;
         }
+
         tried
     }
 
@@ -346,6 +406,7 @@ impl<R: Runtime> TrialLeases<R> {
         self.has_fencing.then(|| format!("{key}:fence").into())
     }
 
+    /// Acquires one trial lease. With fencing, it makes sure that the counter expires.
     async fn acquire(
         &self,
         node: &Node,
@@ -357,39 +418,42 @@ impl<R: Runtime> TrialLeases<R> {
         let Some(fence) = &self.fence(key) else {
             return lock.try_acquire().await.map_err(failed);
         };
-        // A counter has no ttl. This one gets a ttl before the acquire, and keeps it when it is incremented. A proposal
-        // removes the ttl, so it is set once more.
+
+        // A counter has no ttl. This one gets a ttl before the acquire, and keeps it when it is incremented.
         let ttl = u64::try_from(self.ttl.as_millis()).unwrap_or(u64::MAX);
-        let with_ttl = || {
-            call(
-                node,
-                key,
-                cmd("SET").arg(&**fence).arg(0).arg("PX").arg(ttl),
-            )
-        };
-        let Some(counter) = with_ttl() else {
+        let mut set_counter = cmd("SET");
+        set_counter.arg(&**fence).arg(0).arg("PX").arg(ttl);
+
+        let Some(set) = call(node, key, &set_counter) else {
+            // The node is not Redis, and gets a trial without a counter.
             return lock.try_acquire().await.map_err(failed);
         };
-        counter
-            .await
-            .map_err(|cause| Tried::Failed(Operation::Acquire, cause))?;
+        if let Err(cause) = set.await {
+            return Err(Tried::Failed(Operation::Acquire, cause));
+        }
+
         let lease = lock
             .fencing(Arc::clone(fence))
             .try_acquire()
             .await
             .map_err(failed);
+
+        // A number from the clock replaces the counter and removes its ttl, so it is set once more.
         if manager.config().fencing_by_clock()
-            && let Some(counter) = with_ttl()
+            && let Some(set) = call(node, key, &set_counter)
         {
             // The counter is deleted at the end in any case.
-            let _ = counter.await;
+            let _ = set.await;
         }
+
         lease
     }
 
+    /// Extends a lease, and releases it even if that fails.
     async fn extend_and_release(&self, runtime: &R, deadline: Instant, lease: Lease<R>) -> Tried {
         let extended = timeout::timeout_at(runtime, deadline, lease.extend(self.ttl)).await;
         let released = timeout::timeout_at(runtime, deadline, lease.release()).await;
+
         // A key that stays is worse than one that cannot be extended, so the release is checked first.
         let steps = [
             (Operation::Release, released),
@@ -402,6 +466,7 @@ impl<R: Runtime> TrialLeases<R> {
                 None => return Tried::Failed(operation, Cause::new(CauseKind::Timeout)),
             }
         }
+
         Tried::Held
     }
 }
@@ -417,6 +482,7 @@ fn failed(operation: Operation, error: Error) -> Tried {
             Cause::described(CauseKind::UnexpectedReply, error.to_string()),
         );
     };
+
     match quorum.nodes.into_iter().next().map(|report| report.outcome) {
         Some(Outcome::No) if operation == Operation::Acquire => Tried::Taken,
         Some(Outcome::Fault(Fault::NotExecuted(cause) | Fault::Unknown(cause))) => {
@@ -427,5 +493,5 @@ fn failed(operation: Operation, error: Error) -> Tried {
 }
 
 /// The limits for the ttl of a trial lease. Its key stays for this long if it cannot be released.
-const SHORTEST_TTL: Duration = Duration::from_secs(1);
-const LONGEST_TTL: Duration = Duration::from_secs(10);
+const MIN_TTL: Duration = Duration::from_secs(1);
+const MAX_TTL: Duration = Duration::from_secs(10);

@@ -28,17 +28,37 @@ pub(crate) async fn query(clock: Clock, connection: impl Connection) -> Result<S
         return Err(codec::sentinel_cause(&role));
     }
 
-    let asked = clock();
-    if let Some((seconds, micros)) = ask::<(u64, u64)>(connection, cmd("TIME")).await {
-        let replied = clock();
-        // Redis returns the microseconds within the second. Envoy returns the microseconds since 1970.
-        let micros = u32::try_from(micros % 1_000_000).unwrap_or_default();
-        facts.round_trip = replied.saturating_since(asked);
-        let read = asked.since_epoch() + facts.round_trip / 2;
-        let wall = Duration::new(seconds, micros * 1_000);
-        facts.clock = wall.saturating_sub(read);
+    read_clock(connection, &clock, &mut facts).await;
+    read_settings(connection, &mut facts).await;
+    if facts.replicas > 0 {
+        read_failover_times(connection, &mut facts).await;
+    }
+    if facts.shard {
+        read_cluster(connection, is_cluster, &mut facts).await;
     }
 
+    Ok(facts)
+}
+
+/// Measures the round trip, and the offset of the server's wall clock from our `clock`.
+async fn read_clock(connection: &impl Connection, clock: &Clock, facts: &mut ServerFacts) {
+    let asked = clock();
+    let Some((seconds, micros)) = ask::<(u64, u64)>(connection, cmd("TIME")).await else {
+        return;
+    };
+    facts.round_trip = clock().saturating_since(asked);
+
+    // Redis returns the microseconds within the second. Envoy returns the microseconds since 1970.
+    let micros = u32::try_from(micros % 1_000_000).unwrap_or_default();
+    let wall = Duration::new(seconds, micros * 1_000);
+
+    // The server is assumed to have read its clock halfway through the round trip.
+    let read_at = asked.since_epoch() + facts.round_trip / 2;
+    facts.clock = wall.saturating_sub(read_at);
+}
+
+/// Reads the settings of persistence and of active replication, all at the same time.
+async fn read_settings(connection: &impl Connection, facts: &mut ServerFacts) {
     let log = join(
         setting(connection, "appendfsync"),
         setting(connection, "no-appendfsync-on-rewrite"),
@@ -48,44 +68,55 @@ pub(crate) async fn query(clock: Clock, connection: impl Connection) -> Result<S
         setting(connection, "active-replica"),
     );
     let ((appendfsync, on_rewrite), (save, active_replica)) = join(log, others).await;
-    let is_on = |setting: Option<String>| setting.as_deref() == Some("yes");
+
     facts.appendfsync = appendfsync;
-    facts.no_appendfsync_on_rewrite = is_on(on_rewrite);
+    facts.no_appendfsync_on_rewrite = is_on(on_rewrite.as_deref());
     facts.snapshots = save.map(|save| !save.is_empty());
-    facts.active_replication |= is_on(active_replica);
+    facts.active_replication |= is_on(active_replica.as_deref());
+}
 
-    if facts.replicas > 0 {
-        let number = async |name| setting(connection, name).await?.parse().ok();
-        let copy = join(
-            setting(connection, "repl-diskless-sync"),
-            number("repl-diskless-sync-delay"),
-        );
-        let ((is_diskless, delay), node_timeout) = join(copy, number("cluster-node-timeout")).await;
-        facts.copy_delay = delay
-            .filter(|_| is_on(is_diskless))
-            .map(Duration::from_secs);
-        facts.node_timeout = node_timeout
-            .filter(|_| facts.shard)
-            .map(Duration::from_millis);
+/// Reads the settings that delay a failover, and keeps those that apply to this server.
+async fn read_failover_times(connection: &impl Connection, facts: &mut ServerFacts) {
+    let number = async |name| setting(connection, name).await?.parse().ok();
+    let copy = join(
+        setting(connection, "repl-diskless-sync"),
+        number("repl-diskless-sync-delay"),
+    );
+    let ((diskless, delay), node_timeout) = join(copy, number("cluster-node-timeout")).await;
+
+    if is_on(diskless.as_deref()) {
+        facts.copy_delay = delay.map(Duration::from_secs);
     }
-
     if facts.shard {
-        let mut nodes = cmd("CLUSTER");
-        nodes.arg("NODES");
-        let reply = call_server(connection, nodes).await;
-        // Envoy reports that it is a cluster, whatever is behind it.
-        let has_none = reply
-            .as_ref()
-            .is_err_and(|cause| cause.problem() == Problem::NoCluster);
-        let nodes = reply
-            .ok()
-            .and_then(|nodes| from_redis_value::<String>(nodes).ok())
-            .unwrap_or_default();
-        facts.cluster = members(&nodes);
-        facts.open_slots = open_slots(&nodes);
-        facts.shard = !is_cluster && !has_none && own_slots(&nodes) < SLOTS;
+        facts.node_timeout = node_timeout.map(Duration::from_millis);
     }
-    Ok(facts)
+}
+
+/// Reads the members and slots of the server's cluster. The server counts as a shard only if some keys cannot be reached through this connection.
+async fn read_cluster(
+    connection: &impl Connection,
+    is_cluster_connection: bool,
+    facts: &mut ServerFacts,
+) {
+    let mut command = cmd("CLUSTER");
+    command.arg("NODES");
+    let reply = call_server(connection, command).await;
+
+    // Envoy reports that it is a cluster, whatever is behind it.
+    let has_no_cluster = matches!(&reply, Err(cause) if cause.problem() == Problem::NoCluster);
+    let nodes = match reply {
+        Ok(nodes) => from_redis_value::<String>(nodes).unwrap_or_default(),
+        Err(_) => String::new(),
+    };
+
+    let reaches_all_keys = is_cluster_connection || has_no_cluster || own_slots(&nodes) >= SLOTS;
+    facts.shard = !reaches_all_keys;
+    facts.cluster = members(&nodes);
+    facts.open_slots = open_slots(&nodes);
+}
+
+fn is_on(setting: Option<&str>) -> bool {
+    setting == Some("yes")
 }
 
 /// Sends a command, and returns only whether it succeeded.
@@ -107,6 +138,7 @@ fn read_info(info: Value) -> Option<ServerFacts> {
         Value::Map(replies) => replies.into_iter().map(|(_, reply)| reply).collect(),
         reply => vec![reply],
     };
+
     let read = |text| {
         Some(ServerFacts::from_info(
             &from_redis_value::<String>(text).ok()?,
@@ -168,8 +200,10 @@ fn open_slots(nodes: &str) -> Vec<u16> {
 fn own_slots(nodes: &str) -> u32 {
     let count = |range: &str| {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
-        // Slots in brackets are being moved from or to another server.
-        Some(u32::from(last.parse::<u16>().ok()?.checked_sub(first.parse().ok()?)?) + 1)
+        // Slots in brackets are being moved from or to another server, and do not parse.
+        let first: u16 = first.parse().ok()?;
+        let last: u16 = last.parse().ok()?;
+        Some(u32::from(last.checked_sub(first)?) + 1)
     };
     own_ranges(nodes).filter_map(count).sum()
 }

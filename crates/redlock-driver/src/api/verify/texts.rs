@@ -103,6 +103,7 @@ pub fn remedy(cause: &Cause) -> &'static str {
 }
 
 impl fmt::Display for FindingKind {
+    /// Describes the problem, as words that follow the names of the nodes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unreachable { cause } => write!(f, "cannot be used: {cause}"),
@@ -200,10 +201,9 @@ impl fmt::Display for Finding {
         } else {
             "nodes"
         };
-        let (nodes, text) = (
-            self.nodes.join(", "),
-            format!("{}; {}", self.kind, self.kind.remedy()),
-        );
+        let nodes = self.nodes.join(", ");
+        let text = format!("{}; {}", self.kind, self.kind.remedy());
+
         write!(f, "{label} {nodes}: {}", with_address(&text, &nodes))
     }
 }

@@ -86,10 +86,8 @@ mod tests {
         let (first, second) = (trial.key().unwrap(), trial.key().unwrap());
         assert_ne!(first, second);
         for key in [first, second] {
-            assert!(
-                key.starts_with("lock:redlock-check:{") && key.ends_with('}'),
-                "{key}"
-            );
+            assert!(key.starts_with("lock:redlock-check:{"), "{key}");
+            assert!(key.ends_with('}'), "{key}");
         }
     }
 }

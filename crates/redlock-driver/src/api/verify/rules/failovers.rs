@@ -1,6 +1,5 @@
 //! Finds the settings and states with which a failover costs leases. Does no I/O.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::Config;
@@ -8,37 +7,38 @@ use redlock_core::Config;
 use crate::api::verify::facts::NodeFacts;
 use crate::api::verify::finding::{Finding, FindingKind, Severity};
 
+/// Warns of replicas that lack locks, and of failovers that take longer than a lease lasts.
 pub(super) fn check(node: &NodeFacts, config: &Config, findings: &mut Vec<Finding>) {
     let ttl = config.ttl().as_duration();
     // An outage may begin just before a renewal, which comes after a third of the ttl.
     let outlasts = |outage: Duration| outage.saturating_add(RECOVERY) > ttl / 3 * 2;
+
+    // `CLUSTER FAILOVER` waits for its replica, and without sentinels or `replicas` a replica is a backup.
+    let has_sentinels = node.down_after.is_some();
+    let relies_on_replicas = has_sentinels || config.replicas() > 0;
+
     for (name, server) in node.servers() {
-        let mut warn = |kind| {
-            findings.push(Finding {
-                severity: Severity::Warning,
-                nodes: vec![Arc::clone(name)],
-                kind,
-            });
-        };
-        // `CLUSTER FAILOVER` waits for its replica, and without sentinels or `replicas` a replica is a backup.
-        if !server.replicas_behind.is_empty()
-            && (node.down_after.is_some() || config.replicas() > 0)
-        {
+        let mut warn = |kind| findings.push(Finding::at(name, Severity::Warning, kind));
+
+        if relies_on_replicas && !server.replicas_behind.is_empty() {
             warn(FindingKind::ReplicaNotInSync {
                 replicas: server.replicas_behind.clone(),
             });
         }
-        if let Some(delay) = server
-            .copy_delay
-            .filter(|delay| config.replicas() > 0 && outlasts(*delay))
+
+        if config.replicas() > 0
+            && let Some(delay) = server.copy_delay
+            && outlasts(delay)
         {
             warn(FindingKind::SlowCopy { delay, ttl });
         }
-        // A member pings another when it has not heard of it for half of the timeout, and waits the whole for the reply.
-        let detection = node
-            .down_after
-            .or_else(|| Some(server.node_timeout?.saturating_mul(3) / 2));
-        if let Some(detection) = detection.filter(|it| server.replicas > 0 && outlasts(*it)) {
+
+        // A member of a cluster pings another when it has not heard of it for half of the timeout, and waits the whole for the reply.
+        let by_cluster = server.node_timeout.map(|time| time.saturating_mul(3) / 2);
+        if server.replicas > 0
+            && let Some(detection) = node.down_after.or(by_cluster)
+            && outlasts(detection)
+        {
             warn(FindingKind::SlowDetection { detection, ttl });
         }
     }
@@ -87,10 +87,8 @@ mod tests {
             found(ServerFacts::default(), Some(30), 30, 0),
             ["slow-detection"]
         );
-        assert!(
-            found(member(), None, 40, 0).is_empty()
-                && found(ServerFacts::default(), Some(5), 30, 0).is_empty()
-        );
+        assert!(found(member(), None, 40, 0).is_empty());
+        assert!(found(ServerFacts::default(), Some(5), 30, 0).is_empty());
     }
 
     #[test]
@@ -100,7 +98,8 @@ mod tests {
             ..ServerFacts::default()
         };
         assert_eq!(found(server(), None, 10, 1), ["slow-copy"]);
-        assert!(found(server(), None, 30, 1).is_empty() && found(server(), None, 10, 0).is_empty());
+        assert!(found(server(), None, 30, 1).is_empty());
+        assert!(found(server(), None, 10, 0).is_empty());
     }
 
     #[test]

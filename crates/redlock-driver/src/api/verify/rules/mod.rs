@@ -9,11 +9,13 @@ use std::time::Duration;
 
 use redlock_core::{CauseKind, Config};
 
-use super::facts::{AOF_ENABLED, NodeFacts, Role, ServerFacts};
+use super::facts::{AOF_ENABLED, Eviction, NodeFacts, Role, ServerFacts};
 use super::finding::{Finding, FindingKind, Severity};
 use super::trial::Tried;
 use crate::redis::codec::{RUN_ID, UPTIME};
 
+/// Returns all findings: of each node, of each server, and of the nodes together.
+///
 /// `tried` has the result of the trial lease at each node, which had a fencing token if `fencing` is true.
 pub(super) fn check(
     nodes: &[NodeFacts],
@@ -22,46 +24,48 @@ pub(super) fn check(
     fencing: bool,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
-    trials::reach(nodes, tried, config, &mut findings);
+    trials::check_leases(nodes, tried, config, &mut findings);
     for (node, tried) in nodes.iter().zip(tried) {
-        transport(node, tried, config, &mut findings);
+        check_transport(node, tried, config, &mut findings);
         failovers::check(node, config, &mut findings);
     }
-    let servers: Vec<(&Arc<str>, &ServerFacts)> = nodes
-        .iter()
-        .filter_map(|node| Some((&node.name, node.server.as_ref().ok()?.as_ref()?)))
-        .collect();
+
     for (name, server) in nodes.iter().flat_map(NodeFacts::servers) {
-        alone(name, server, config, &mut findings);
-        if fencing && (server.may_evict().0 || !forgets(server).is_empty()) {
-            let (severity, kind) = (Severity::Warning, FindingKind::MayLoseFencing);
-            findings.push(Finding {
-                severity,
-                nodes: vec![Arc::clone(name)],
-                kind,
-            });
+        check_server(name, server, config, &mut findings);
+
+        let may_lose_keys = server.eviction() != Eviction::Never || !forgets(server).is_empty();
+        if fencing && may_lose_keys {
+            let kind = FindingKind::MayLoseFencing;
+            findings.push(Finding::at(name, Severity::Warning, kind));
         }
     }
+
+    // The nodes of Redlock must be independent of each other.
     if nodes.len() > 1 {
-        together(&servers, config, &mut findings);
+        let mut servers = Vec::new();
+        for node in nodes {
+            if let Ok(Some(server)) = &node.server {
+                servers.push((&node.name, server));
+            }
+        }
+
+        check_same_server(&servers, &mut findings);
+        check_same_cluster(&servers, &mut findings);
+        check_clocks(&servers, config, &mut findings);
         trials::shared_keys(nodes, tried, &mut findings);
     }
+
     findings
 }
 
-/// Checks what a user's transport reports of itself.
-fn transport(node: &NodeFacts, tried: &Tried, config: &Config, findings: &mut Vec<Finding>) {
-    let mut warn = |kind| {
-        let nodes = vec![Arc::clone(&node.name)];
-        findings.push(Finding {
-            severity: Severity::Warning,
-            nodes,
-            kind,
-        });
-    };
+/// Reports what a node's own check has found: of a user's transport, or of its sentinels. Also warns if the node keeps keys for longer than the ttl.
+fn check_transport(node: &NodeFacts, tried: &Tried, config: &Config, findings: &mut Vec<Finding>) {
+    let mut warn = |kind| findings.push(Finding::at(&node.name, Severity::Warning, kind));
+
     // If the trial lease has failed too, only that failure is reported.
     if let (Err(cause), Tried::Held) = (&node.check, tried) {
         match node.server {
+            // The node is not a Redis server.
             Ok(None) => warn(FindingKind::CheckFailed {
                 cause: cause.clone(),
             }),
@@ -72,55 +76,55 @@ fn transport(node: &NodeFacts, tried: &Tried, config: &Config, findings: &mut Ve
             }),
         }
     }
-    let (ttl, min_ttl) = (config.ttl().as_duration(), node.min_ttl);
+
+    let ttl = config.ttl().as_duration();
+    let min_ttl = node.min_ttl;
     if ttl < min_ttl {
         warn(FindingKind::ShortTtl { ttl, min_ttl });
     }
 }
 
 /// Checks one server, without regard to the others.
-fn alone(name: &Arc<str>, server: &ServerFacts, config: &Config, findings: &mut Vec<Finding>) {
-    let mut add = |severity, kind| {
-        findings.push(Finding {
-            severity,
-            nodes: vec![Arc::clone(name)],
-            kind,
-        })
-    };
+fn check_server(
+    name: &Arc<str>,
+    server: &ServerFacts,
+    config: &Config,
+    findings: &mut Vec<Finding>,
+) {
+    let mut add = |severity, kind| findings.push(Finding::at(name, severity, kind));
+
     if server.active_replication {
         add(Severity::Error, FindingKind::ActiveReplication);
     } else if server.role == Role::Replica {
         add(Severity::Error, FindingKind::Replica);
     }
+
     if server.shard {
         add(Severity::Error, FindingKind::Shard);
     }
     if !server.open_slots.is_empty() {
-        add(
-            Severity::Warning,
-            FindingKind::OpenSlots {
-                slots: server.open_slots.clone(),
-            },
-        );
+        let slots = server.open_slots.clone();
+        add(Severity::Warning, FindingKind::OpenSlots { slots });
     }
-    if let (true, limited) = server.may_evict() {
+
+    if server.eviction() != Eviction::Never {
+        let limited = server.eviction() == Eviction::Possible;
         let severity = if limited {
             Severity::Error
         } else {
             Severity::Warning
         };
-        add(
-            severity,
-            FindingKind::MayEvict {
-                policy: server.maxmemory_policy.clone(),
-                limited,
-            },
-        );
+        let policy = server.maxmemory_policy.clone();
+        add(severity, FindingKind::MayEvict { policy, limited });
     }
+
     for kind in forgets(server) {
         add(Severity::Warning, kind);
     }
-    let (replicas, confirming) = (server.replicas, config.replicas());
+
+    // A replica that need not confirm a lock may be promoted without it.
+    let replicas = server.replicas;
+    let confirming = config.replicas();
     if server.role == Role::Primary && replicas > confirming.into() {
         add(
             Severity::Warning,
@@ -130,6 +134,7 @@ fn alone(name: &Arc<str>, server: &ServerFacts, config: &Config, findings: &mut 
             },
         );
     }
+
     if config.restart_guard().is_some()
         && let Some(field) = [RUN_ID, UPTIME]
             .into_iter()
@@ -140,6 +145,7 @@ fn alone(name: &Arc<str>, server: &ServerFacts, config: &Config, findings: &mut 
             FindingKind::RestartGuardUnsupported { field },
         );
     }
+
     let ttl = config.ttl().as_duration();
     // The uptime is the difference of two readings in whole seconds, so it may be almost one second too long.
     if server.has(UPTIME) && server.uptime.saturating_sub(Duration::from_secs(1)) < ttl {
@@ -163,29 +169,32 @@ fn forgets(server: &ServerFacts) -> Vec<FindingKind> {
         let snapshots = server.snapshots.unwrap_or(false);
         return vec![FindingKind::ForgetsOnRestart { snapshots }];
     }
-    let unflushed = server
-        .appendfsync
-        .clone()
-        .filter(|appendfsync| appendfsync != "always");
-    let on_crash = unflushed.map(|appendfsync| FindingKind::ForgetsOnCrash { appendfsync });
-    let while_saving = server
-        .no_appendfsync_on_rewrite
-        .then_some(FindingKind::ForgetsWhileSaving);
-    on_crash.into_iter().chain(while_saving).collect()
+
+    let mut kinds = Vec::new();
+    if let Some(appendfsync) = server.appendfsync.clone()
+        && appendfsync != "always"
+    {
+        kinds.push(FindingKind::ForgetsOnCrash { appendfsync });
+    }
+    if server.no_appendfsync_on_rewrite {
+        kinds.push(FindingKind::ForgetsWhileSaving);
+    }
+    kinds
 }
 
-/// Checks servers that must be independent of each other.
-fn together(servers: &[(&Arc<str>, &ServerFacts)], config: &Config, findings: &mut Vec<Finding>) {
+/// The name of a node, and the facts of its server.
+type NamedServer<'a> = (&'a Arc<str>, &'a ServerFacts);
+
+/// Finds nodes that are one server, by its run id.
+fn check_same_server(servers: &[NamedServer<'_>], findings: &mut Vec<Finding>) {
     let mut by_run: BTreeMap<&str, Vec<Arc<str>>> = BTreeMap::new();
-    for (name, server) in servers
-        .iter()
-        .filter(|(_, server)| !server.run_id.is_empty())
-    {
-        by_run
-            .entry(&server.run_id)
-            .or_default()
-            .push(Arc::clone(name));
+    for (name, server) in servers {
+        if !server.run_id.is_empty() {
+            let names = by_run.entry(&server.run_id).or_default();
+            names.push(Arc::clone(name));
+        }
     }
+
     for nodes in by_run.into_values().filter(|nodes| nodes.len() > 1) {
         findings.push(Finding {
             severity: Severity::Error,
@@ -193,7 +202,10 @@ fn together(servers: &[(&Arc<str>, &ServerFacts)], config: &Config, findings: &m
             kind: FindingKind::SameServer,
         });
     }
+}
 
+/// Finds nodes that are members of one Redis Cluster.
+fn check_same_cluster(servers: &[NamedServer<'_>], findings: &mut Vec<Finding>) {
     // Two servers are in one cluster if their lists of members overlap. This is transitive, so the first server of each
     // cluster represents it.
     let mut seen: Vec<(&ServerFacts, Vec<Arc<str>>)> = Vec::new();
@@ -206,6 +218,7 @@ fn together(servers: &[(&Arc<str>, &ServerFacts)], config: &Config, findings: &m
             None => seen.push((server, vec![Arc::clone(name)])),
         }
     }
+
     for (_, nodes) in seen.into_iter().filter(|(_, nodes)| nodes.len() > 1) {
         findings.push(Finding {
             severity: Severity::Error,
@@ -213,25 +226,29 @@ fn together(servers: &[(&Arc<str>, &ServerFacts)], config: &Config, findings: &m
             kind: FindingKind::SameCluster,
         });
     }
+}
+
+/// Warns if the slowest and the fastest clock differ by more than the drift allows for.
+fn check_clocks(servers: &[NamedServer<'_>], config: &Config, findings: &mut Vec<Finding>) {
+    let with_clock = servers.iter().filter(|(_, server)| !server.clock.is_zero());
+    let Some((slow_name, slow)) = with_clock.clone().min_by_key(|(_, server)| server.clock) else {
+        return;
+    };
+    let Some((fast_name, fast)) = with_clock.max_by_key(|(_, server)| server.clock) else {
+        return;
+    };
+
+    // The uncertainty of the measurement does not count as a difference.
+    let uncertainty = (slow.round_trip + fast.round_trip) / 2;
+    let by = (fast.clock - slow.clock).saturating_sub(uncertainty);
 
     let allowed = config.drift().drift(config.ttl());
-    let by_clock =
-        |a: &&(&Arc<str>, &ServerFacts), b: &&(&Arc<str>, &ServerFacts)| a.1.clock.cmp(&b.1.clock);
-    let told = || servers.iter().filter(|(_, server)| !server.clock.is_zero());
-    let (slowest, fastest) = (told().min_by(by_clock), told().max_by(by_clock));
-    if let (Some((slow, behind)), Some((fast, ahead))) = (slowest, fastest) {
-        // The uncertainty of the measurement does not count as a difference.
-        let uncertain: Duration = (behind.round_trip + ahead.round_trip) / 2;
-        let by = (ahead.clock - behind.clock).saturating_sub(uncertain);
-        if by > allowed {
-            let nodes = vec![Arc::clone(slow), Arc::clone(fast)];
-            let kind = FindingKind::ClocksDiffer { by, allowed };
-            findings.push(Finding {
-                severity: Severity::Warning,
-                nodes,
-                kind,
-            });
-        }
+    if by > allowed {
+        findings.push(Finding {
+            severity: Severity::Warning,
+            nodes: vec![Arc::clone(slow_name), Arc::clone(fast_name)],
+            kind: FindingKind::ClocksDiffer { by, allowed },
+        });
     }
 }
 

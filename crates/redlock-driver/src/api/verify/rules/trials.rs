@@ -11,44 +11,44 @@ use crate::redis::codec::{RUN_ID, UPTIME};
 
 /// Checks on which nodes a lease can be held. Redlock tolerates a minority of nodes that fail, so those are warnings. If
 /// more fail, they are errors.
-pub(super) fn reach(
+pub(super) fn check_leases(
     nodes: &[NodeFacts],
     tried: &[Tried],
     config: &Config,
     findings: &mut Vec<Finding>,
 ) {
-    let failed = |tried: &&Tried| matches!(tried, Tried::Failed(Operation::Acquire, cause) if !is_about_key(cause));
+    let failed = |tried: &&Tried| match tried {
+        Tried::Failed(Operation::Acquire, cause) => !is_about_key(cause),
+        _ => false,
+    };
     let able = nodes.len() - tried.iter().filter(failed).count();
     let transient = if able < quorum(nodes.len()) {
         Severity::Error
     } else {
         Severity::Warning
     };
+    let severity_of = |cause: &Cause| {
+        if is_transient(cause) {
+            transient
+        } else {
+            Severity::Error
+        }
+    };
+
     for (node, tried) in nodes.iter().zip(tried) {
-        let mut add = |severity, kind| {
-            findings.push(Finding {
-                severity,
-                nodes: vec![Arc::clone(&node.name)],
-                kind,
-            });
-        };
+        let mut add = |severity, kind| findings.push(Finding::at(&node.name, severity, kind));
+
+        // The facts could not be read. A server that denies the permission for that was reached.
         if let Err(cause) = &node.server {
             let cause = cause.clone();
-            if matches!(tried, Tried::Failed(Operation::Acquire, _))
-                && cause.code() != Some("NOPERM")
-            {
-                add(
-                    if is_transient(&cause) {
-                        transient
-                    } else {
-                        Severity::Error
-                    },
-                    FindingKind::Unreachable { cause },
-                );
+            let has_no_lease = matches!(tried, Tried::Failed(Operation::Acquire, _));
+            if has_no_lease && cause.code() != Some("NOPERM") {
+                add(severity_of(&cause), FindingKind::Unreachable { cause });
                 continue;
             }
             add(Severity::Warning, FindingKind::Unchecked { cause });
         }
+
         let (operation, cause) = match tried {
             Tried::Held => continue,
             // See `shared_keys`.
@@ -56,22 +56,21 @@ pub(super) fn reach(
             Tried::Taken => (Operation::Acquire, taken_by_itself()),
             Tried::Failed(operation, cause) => (*operation, cause.clone()),
         };
-        if node.server.as_ref().is_ok_and(|server| {
-            server
-                .as_ref()
-                .is_some_and(|server| explains(server, &cause))
-        }) {
+
+        if let Ok(Some(server)) = &node.server
+            && explains(server, &cause)
+        {
             continue;
         }
         if operation == Operation::Acquire && is_about_key(&cause) {
             add(Severity::Warning, FindingKind::Untried { cause });
             continue;
         }
+
         let severity = match operation {
             // Without automatic renewal, leases work although they cannot be extended.
             Operation::Extend if config.renewal() == Renewal::Off => Severity::Warning,
-            _ if is_transient(&cause) => transient,
-            _ => Severity::Error,
+            _ => severity_of(&cause),
         };
         add(severity, FindingKind::NoLease { operation, cause });
     }
@@ -119,18 +118,11 @@ pub(super) fn shared_keys(nodes: &[NodeFacts], tried: &[Tried], findings: &mut V
         .filter(|finding| finding.kind == FindingKind::SameServer)
         .flat_map(|finding| finding.nodes.iter().map(Arc::clone))
         .collect();
-    for (node, _) in nodes
-        .iter()
-        .zip(tried)
-        .filter(|(_, tried)| **tried == Tried::Taken)
-    {
-        if !known.contains(&node.name) {
-            let nodes = vec![Arc::clone(&node.name)];
-            findings.push(Finding {
-                severity: Severity::Error,
-                nodes,
-                kind: FindingKind::SharedKeys,
-            });
+
+    for (node, tried) in nodes.iter().zip(tried) {
+        if *tried == Tried::Taken && !known.contains(&node.name) {
+            let kind = FindingKind::SharedKeys;
+            findings.push(Finding::at(&node.name, Severity::Error, kind));
         }
     }
 }
@@ -161,7 +153,7 @@ mod tests {
         config: &Config,
     ) -> Vec<(Severity, &'static str)> {
         let mut findings = Vec::new();
-        reach(nodes, tried, config, &mut findings);
+        check_leases(nodes, tried, config, &mut findings);
         if nodes.len() > 1 {
             shared_keys(nodes, tried, &mut findings);
         }
