@@ -157,13 +157,16 @@ impl<R: Runtime> Lease<R> {
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, LockLost> {
         let mut lost = self.lost();
         let mut work = pin!(work);
+
         let call = poll_fn(|cx| {
             if let Poll::Ready(reason) = Pin::new(&mut lost).poll(cx) {
                 return Poll::Ready(Err(LockLost { reason }));
             }
+
             let Poll::Ready(done) = work.as_mut().poll(cx) else {
                 return Poll::Pending;
             };
+
             // The work may have blocked for longer than the lease was valid.
             match self.inner.loss() {
                 Some(reason) => Poll::Ready(Err(LockLost { reason })),

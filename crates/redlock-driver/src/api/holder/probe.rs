@@ -59,9 +59,9 @@ impl<R: Runtime> HolderReader<R> {
     /// Does what [`read`](Self::read) does, and makes a trial at the nodes that refuse leases. A service that reports
     /// an outage may get no more requests. If its health check only reads, it would never learn that the outage is over.
     pub(crate) async fn read_and_retry(self) -> HolderResult {
-        join(self.retry(self.context.refusals.open()), self.read())
-            .await
-            .1
+        let retry = self.retry(self.context.refusals.open());
+        let ((), holder) = join(retry, self.read()).await;
+        holder
     }
 
     /// Makes a trial for each of these nodes and refused keys. Waits only for nodes that reply.
@@ -74,13 +74,14 @@ impl<R: Runtime> HolderReader<R> {
                 resource: key,
                 purpose: Purpose::Retry,
             });
-            if !matches!(
-                nodes[index].health(runtime.now()),
-                Some((NodeState::Down { .. }, _))
-            ) {
+
+            let health = nodes[index].health(runtime.now());
+            let is_down = matches!(health, Some((NodeState::Down { .. }, _)));
+            if !is_down {
                 awaited.push(trial);
             }
         }
+
         join_all(awaited).await;
     }
 
@@ -135,6 +136,7 @@ impl<R: Runtime> HolderReader<R> {
             self.record(trial, Asked::Set, &Err(Fault::NotExecuted(cause)));
             return None;
         }
+
         let set = Request::from(Command {
             id: CommandId::new(0),
             node: NodeId::new(0),

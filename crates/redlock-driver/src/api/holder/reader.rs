@@ -36,6 +36,7 @@ impl<R: Runtime> HolderReader<R> {
         cooperative(pin!(self.check_and_spawn(read))).await
     }
 
+    /// Checks that the key can be read at all nodes, spawns `read`, and waits for its result.
     async fn check_and_spawn<F>(self, read: impl FnOnce(Self) -> F) -> HolderResult
     where
         F: Future<Output = HolderResult> + Send + 'static,
@@ -44,16 +45,18 @@ impl<R: Runtime> HolderReader<R> {
         if self.key.is_empty() {
             return Err(ConfigError::Empty { field: "resource" }.into());
         }
-        self.context
-            .nodes
-            .iter()
-            .try_for_each(|node| node.abilities().require_holders("holder"))?;
-        let (runtime, read) = (self.context.runtime.clone(), read(self));
-        let result = fork::spawn_until_dropped(&runtime, read).map_err(|_| Error::NoRuntime)?;
-        fork::in_this_process(result)
-            .await
-            .and_then(Result::ok)
-            .unwrap_or(Err(Error::NoRuntime))
+        for node in self.context.nodes.iter() {
+            node.abilities().require_holders("holder")?;
+        }
+
+        let runtime = self.context.runtime.clone();
+        let task = fork::spawn_until_dropped(&runtime, read(self)).map_err(|_| Error::NoRuntime)?;
+
+        match fork::in_this_process(task).await {
+            Some(Ok(result)) => result,
+            // The runtime has dropped the task, or the process has forked.
+            Some(Err(_)) | None => Err(Error::NoRuntime),
+        }
     }
 
     /// Asks all nodes, and returns as soon as the missing replies cannot change the result.
@@ -61,15 +64,17 @@ impl<R: Runtime> HolderReader<R> {
         self.check_open()?;
         let Context { runtime, nodes, .. } = &*self.context;
         let request = Request::read(Arc::clone(&self.key), self.deadline());
+
         let mut replies = FuturesUnordered::new();
         for (index, node) in nodes.iter().enumerate() {
-            let (this, node, request) = (self.clone(), node.clone(), request.clone());
+            let this = self.clone();
+            let node = node.clone();
+            let request = request.clone();
             replies.push(async move { (index, this.read_at(&node, &request).await) });
         }
-        let (mut readings, mut causes) = (
-            vec![KeyReading::Unknown; nodes.len()],
-            vec![None; nodes.len()],
-        );
+
+        let mut readings = vec![KeyReading::Unknown; nodes.len()];
+        let mut causes = vec![None; nodes.len()];
         while let Some((index, reply)) = replies.next().await {
             match reply {
                 Ok(Some(value)) => {
@@ -81,12 +86,11 @@ impl<R: Runtime> HolderReader<R> {
                 Ok(None) => readings[index] = KeyReading::Free,
                 Err(cause) => {
                     let node = &nodes[index];
-                    causes[index] = Some((
-                        Arc::clone(node.name()),
-                        node.explain_timeout(Some(&self.key), cause),
-                    ));
+                    let cause = node.explain_timeout(Some(&self.key), cause);
+                    causes[index] = Some((Arc::clone(node.name()), cause));
                 }
             }
+
             let holder = match Verdict::of(&readings) {
                 Verdict::Held { value, .. } => Some(value.clone()),
                 Verdict::Free | Verdict::Split => None,
@@ -98,6 +102,8 @@ impl<R: Runtime> HolderReader<R> {
             }
             return Ok(holder);
         }
+
+        // Too many reads have failed, perhaps because the manager was closed meanwhile.
         self.check_open()?;
         let mut unknown = HolderUnknown::default();
         unknown.failures.extend(causes.into_iter().flatten());
@@ -117,25 +123,22 @@ impl<R: Runtime> HolderReader<R> {
         node: &Node,
         request: &Request,
     ) -> Option<Result<Reply, Fault>> {
-        let mut reply = pin!(node.send_and_wait(request));
-        timeout::timeout_at(&self.context.runtime, request.deadline, &mut reply)
-            .await
-            .or_else(|| {
-                node.handle_timeout();
-                reply.now_or_never()
-            })
+        send_until_deadline(&self.context.runtime, node, request).await
     }
 
+    /// Sends a `GET` to one node, and returns who has the key there.
     pub(super) async fn read_at(
         &self,
         node: &Node,
         request: &Request,
     ) -> Result<Option<Holder>, Cause> {
-        let reply = self.send(node, request).await;
-        match reply
-            .ok_or_else(|| Cause::new(CauseKind::Timeout))?
-            .map_err(|fault| fault.cause().clone())?
-        {
+        let reply = match self.send(node, request).await {
+            Some(Ok(reply)) => reply,
+            Some(Err(fault)) => return Err(fault.cause().clone()),
+            None => return Err(Cause::new(CauseKind::Timeout)),
+        };
+
+        match reply {
             Reply::Nil => Ok(None),
             Reply::Text(value) => Ok(Some(Holder::from_value(&value))),
             // Some libraries lock with a hash, which excludes leases as any key does.
@@ -152,4 +155,20 @@ impl<R: Runtime> HolderReader<R> {
             Ok(())
         }
     }
+}
+
+/// Sends a request. Returns `None` if there is no reply by its deadline.
+pub(crate) async fn send_until_deadline(
+    runtime: &impl Runtime,
+    node: &Node,
+    request: &Request,
+) -> Option<Result<Reply, Fault>> {
+    let mut reply = pin!(node.send_and_wait(request));
+    if let Some(in_time) = timeout::timeout_at(runtime, request.deadline, &mut reply).await {
+        return Some(in_time);
+    }
+
+    // If the node fails the request itself, its fault says why there is no reply.
+    node.handle_timeout();
+    reply.now_or_never()
 }

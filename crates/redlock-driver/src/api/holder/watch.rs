@@ -27,9 +27,12 @@ impl HolderWatch {
         let states = stream::unfold(None, move |last: Option<HolderResult>| {
             let reader = reader.clone();
             async move {
-                if matches!(&last, Some(Err(error)) if !matches!(error, Error::HolderUnknown(_))) {
-                    return None;
+                match &last {
+                    None | Some(Ok(_) | Err(Error::HolderUnknown(_))) => {}
+                    // Any other error would come again, so it ends the stream.
+                    Some(Err(_)) => return None,
                 }
+
                 let state = reader.in_task(|reader| next_change(reader, last)).await;
                 Some((state.clone(), Some(state)))
             }
@@ -65,34 +68,44 @@ async fn next_change<R: Runtime>(
     reader: HolderReader<R>,
     last: Option<HolderResult>,
 ) -> HolderResult {
-    let (runtime, nodes) = (&reader.context.runtime, &reader.context.nodes);
+    let runtime = &reader.context.runtime;
+    let nodes = &reader.context.nodes;
     let mut hints: Vec<_> = nodes.iter().map(|_| Hints::default()).collect();
+
     loop {
         match (reader.read().await, &last) {
             (Ok(holder), Some(Ok(known))) if holder == *known => {}
             (Err(Error::HolderUnknown(_)), Some(Err(_))) => {}
             (state, _) => return state,
         }
+
         if reader.defaults.config().wake_on_release() {
-            for (hints, node) in hints
-                .iter_mut()
-                .zip(nodes.iter())
-                .filter(|(hints, _)| hints.watch.is_none())
-            {
-                hints.watch = node.watch(&reader.key);
+            for (hints, node) in hints.iter_mut().zip(nodes.iter()) {
+                if hints.watch.is_none() {
+                    hints.watch = node.watch(&reader.key);
+                }
             }
         }
+
         let changed = poll_fn(|cx| {
-            let changed = hints
-                .iter_mut()
-                .fold(false, |changed, hints| changed | hints.poll_changed(cx));
+            // All nodes are polled, so that a change that each reports leads to one read.
+            let mut changed = false;
+            for hints in &mut hints {
+                changed |= hints.poll_changed(cx);
+            }
+
             if changed {
                 Poll::Ready(())
             } else {
                 Poll::Pending
             }
         });
-        timeout::timeout_at(runtime, runtime.now().saturating_add(INTERVAL), changed).await;
+        timeout::timeout_at(
+            runtime,
+            runtime.now().saturating_add(READ_INTERVAL),
+            changed,
+        )
+        .await;
     }
 }
 
@@ -104,10 +117,12 @@ struct Hints {
 }
 
 impl Hints {
-    /// Whether the value has changed since the last call. A renewal leaves it as it is.
+    /// Takes the reports that have come, and returns whether they have changed the value. A renewal leaves it as it is.
     fn poll_changed(&mut self, cx: &mut Context<'_>) -> bool {
         let before = self.last;
-        while let Some(Poll::Ready(state)) = self.watch.as_mut().map(|watch| watch.poll_state(cx)) {
+        while let Some(watch) = &mut self.watch
+            && let Poll::Ready(state) = watch.poll_state(cx)
+        {
             match state {
                 KeyState::Changed => {}
                 KeyState::Ended => self.watch = None,
@@ -119,4 +134,4 @@ impl Hints {
 }
 
 /// The longest time between two reads. Hints get lost, and proxies send none.
-const INTERVAL: Duration = Duration::from_secs(1);
+const READ_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,4 +1,6 @@
 //! Acquires a lease: waits for the permit, and starts the state machine.
+//!
+//! The callers of one manager take turns for a resource. The one with the *permit* asks the nodes, and the others wait at the [`PermitGate`]. Leases of a manager that follow each other on a resource form a *series*. During one, a caller may have to let other processes go first.
 
 use std::sync::{Arc, OnceLock};
 
@@ -10,7 +12,7 @@ use crate::lease::{Context, LeaseInner, Operation, Stopwatch};
 use crate::node::Node;
 use crate::request::MANAGER_LEN;
 use crate::runtime::{LeaseSeed, RandomPool, Runtime, timeout};
-use crate::wait::{AcquireMode, Permit, PermitGate, Pools, Turn};
+use crate::wait::{AcquireMode, PermitGate, Pools, Turn};
 
 /// The state that the callers of one manager share while they acquire leases.
 pub(crate) struct Acquirer<R> {
@@ -25,14 +27,14 @@ pub(crate) struct Acquirer<R> {
 
 impl<R: Runtime> Acquirer<R> {
     pub(crate) fn new(context: Arc<Context<R>>) -> Self {
-        let (gate, random) = (Arc::default(), RandomPool::default());
         let always_fences = matches!(&*context.nodes, [node] if node.abilities().always_fences);
         let pools = Pools::new(Arc::clone(&context.nodes));
+
         Self {
             context,
-            gate,
+            gate: Arc::default(),
             pools,
-            random,
+            random: RandomPool::default(),
             id: OnceLock::new(),
             always_fences,
         }
@@ -52,16 +54,20 @@ impl<R: Runtime> Acquirer<R> {
 
     /// Whether a caller of this lease would have to wait, as far as this manager knows.
     pub(crate) fn is_contended(&self, spec: &LeaseSpec, now: Instant) -> bool {
-        self.context.check_process().is_ok()
-            && (spec
-                .resources()
-                .iter()
-                .any(|resource| self.gate.is_used(resource))
-                || self.context.recent.would_wait(
-                    spec.resource(),
-                    now,
-                    spec.config().retry_delay(),
-                ))
+        // A forked child must not use the state of its parent.
+        if self.context.check_process().is_err() {
+            return false;
+        }
+
+        let mut resources = spec.resources().iter();
+        if resources.any(|resource| self.gate.is_used(resource)) {
+            return true;
+        }
+
+        let retry_delay = spec.config().retry_delay();
+        self.context
+            .recent
+            .would_wait(spec.resource(), now, retry_delay)
     }
 
     pub(crate) fn is_cluster(&self) -> bool {
@@ -83,15 +89,13 @@ impl<R: Runtime> Acquirer<R> {
 
     /// Fails unless all nodes can run the scripts of this feature.
     pub(crate) fn require_redis(&self, feature: &'static str) -> Result<(), ConfigError> {
+        let nodes = &self.context.nodes;
+        if nodes.iter().all(|node| node.abilities().supports_overrides) {
+            return Ok(());
+        }
+
         let reason = "it needs Redis, and a node is etcd or a transport of your own";
-        let supported = self
-            .context
-            .nodes
-            .iter()
-            .all(|node| node.abilities().supports_overrides);
-        supported
-            .then_some(())
-            .ok_or(ConfigError::Unsupported { feature, reason })
+        Err(ConfigError::Unsupported { feature, reason })
     }
 
     /// Fails unless all nodes store labels.
@@ -129,8 +133,8 @@ impl<R: Runtime> Acquirer<R> {
         self.context.check_process()?;
         self.context.wait_for_listener().await;
 
+        // If clients split the votes of the nodes, all are refused, and must ask again. Callers whose time ends together share one attempt, and only the one that has made it does that.
         let may_split = matches!(mode, AcquireMode::Attempts) && self.context.nodes.len() > 1;
-        // Callers whose time ends together share one attempt. Only the caller that has made it settles the vote.
         let mut has_asked = false;
         let acquired = match self
             .try_acquire(&spec, mode, part_of, || has_asked = true)
@@ -141,6 +145,7 @@ impl<R: Runtime> Acquirer<R> {
                 // counted as calls.
                 let begun = part_of.unwrap_or_else(|| self.runtime().now());
                 let attempt = || self.try_acquire(&spec, AcquireMode::Once, Some(begun), || ());
+
                 // Boxed, so that the future of each acquire stays small.
                 let settled =
                     Box::pin(settle_split_vote(&self.context, &spec, failure, attempt)).await;
@@ -172,12 +177,11 @@ impl<R: Runtime> Acquirer<R> {
         self.explain(acquired).await
     }
 
+    /// Makes a lease without a permit, and lets it take over the keys of the ticket.
     async fn try_take_over(&self, spec: LeaseSpec, ticket: &Ticket) -> Result<Lease<R>, Error> {
         let runtime = &self.context.runtime;
-        let (token, jitter_seed) = self.token(
-            self.random
-                .next(runtime.now(), |bytes| runtime.fill_with_random(bytes))?,
-        )?;
+        let (token, jitter_seed) = self.new_token(runtime.now())?;
+
         let now = runtime.now();
         let (series, _) = self.context.recent.enter(spec.resource(), now, now, None);
         let machine = LeaseMachine::new(spec, token, jitter_seed);
@@ -189,6 +193,8 @@ impl<R: Runtime> Acquirer<R> {
             None,
         );
         lease.register()?;
+
+        // From here on, dropping this future drops the lease.
         let handle = Lease::new(Arc::clone(&lease));
         lease.take_over(ticket).await?;
         Ok(handle)
@@ -196,19 +202,28 @@ impl<R: Runtime> Acquirer<R> {
 
     /// Tells a closed manager from a runtime that stops.
     async fn explain(&self, acquired: Result<Lease<R>, Error>) -> Result<Lease<R>, Error> {
-        if matches!(acquired, Err(Error::NoRuntime)) && self.context.leases.is_closed() {
-            // When the manager is closed, its leases end with the same error as when their runtime stops.
+        if !matches!(acquired, Err(Error::NoRuntime)) {
+            return acquired;
+        }
+
+        // When the manager is closed, its leases end with the same error as when their runtime stops.
+        if self.context.leases.is_closed() {
             return Err(Error::Closed);
         }
-        if matches!(acquired, Err(Error::NoRuntime)) && self.context.runtime.spawn(async {}).is_ok()
-        {
+
+        let is_within_runtime = self.context.runtime.spawn(async {}).is_ok();
+        if is_within_runtime {
             // The runtime is shutting down. It ends a task only when the task yields, and a caller may acquire in a
             // loop.
             timeout::yield_now().await;
         }
+
         acquired
     }
 
+    /// Waits for the permit, makes a lease, and runs its attempts in the time that is left.
+    ///
+    /// `on_gate_passed` is called if this caller asks the nodes itself. One whose time is over does that without the permit, unless another caller makes the last attempt for it.
     async fn try_acquire(
         &self,
         spec: &LeaseSpec,
@@ -220,55 +235,58 @@ impl<R: Runtime> Acquirer<R> {
         let begun = runtime.now();
         let config = spec.config();
         let stopwatch = Stopwatch::start(begun, part_of);
-        let (turn, waited) = (self.gate.acquire_permit(runtime, spec, mode).await)
+
+        let (turn, waited) = self
+            .gate
+            .acquire_permit(runtime, spec, mode)
+            .await
             .inspect_err(|error| self.context.on_permit_error(spec, stopwatch, error))?;
         on_gate_passed();
+
         let now = begun.saturating_add(waited);
-        let (token, jitter_seed) = self.token(
-            self.random
-                .next(now, |bytes| runtime.fill_with_random(bytes))?,
-        )?;
+        let (token, jitter_seed) = self.new_token(now)?;
+
         // A caller without a permit, or with one attempt, has no time to let others go first.
         let may_wait = turn.permit.is_some() && waited < mode.max_permit_wait(config);
+        let retry_delay = may_wait.then(|| config.retry_delay());
+
         // Leases on different sets of resources form a series by the one that they pass on to each other.
         let resource = spec
             .resources()
             .get(turn.passed_on)
             .unwrap_or_else(|| spec.resource());
-        let (series, start) =
-            self.context
-                .recent
-                .enter(resource, begun, now, may_wait.then(|| config.retry_delay()));
-        let pauses = start.is_some();
+        let (series, start) = self.context.recent.enter(resource, begun, now, retry_delay);
+        let lets_others_go_first = start.is_some();
+
+        // A caller of several resources reserves them at the gate, under the number of its permit.
+        let reservation = match &turn.permit {
+            Some(permit) if spec.resources().len() > 1 => Some(permit.number()),
+            _ => None,
+        };
+
         let machine = LeaseMachine::new(spec.clone(), token, jitter_seed);
-        let several = turn
-            .permit
-            .as_ref()
-            .filter(|_| spec.resources().len() > 1)
-            .map(Permit::number);
         let lease = LeaseInner::new(Arc::clone(&self.context), machine, turn, series, start);
         lease.register()?;
         // From here on, dropping this future drops the lease, which deletes its keys.
         let handle = Lease::new(Arc::clone(&lease));
+
         // The validity starts here. An earlier reading of the clock is safe too, and saves a reading.
         let now = if waited.is_zero() {
             begun
         } else {
             runtime.now()
         };
-        lease.acquire(
-            now,
-            mode.remaining_patience(config, begun, waited),
-            pauses,
-            stopwatch,
-        )?;
+        let remaining = mode.remaining_patience(config, begun, waited);
+        lease.acquire(now, remaining, lets_others_go_first, stopwatch)?;
+
         let acquired = async {
             lease
                 .result_of(Operation::Acquire)
                 .await
                 .unwrap_or(Err(Error::NoRuntime))
         };
-        if let Some(number) = several {
+        if let Some(number) = reservation {
+            // Reservations hold up other callers, so they end if the acquire takes too long.
             let on_change = |has_turn| lease.on_permits_changed(has_turn);
             Box::pin(
                 self.gate
@@ -279,26 +297,39 @@ impl<R: Runtime> Acquirer<R> {
         } else {
             acquired.await?;
         }
+
         lease.notify_watcher();
         Ok(handle)
     }
 
     /// Makes the token of a lease, and the seed of its jitter. All tokens of a manager begin alike, so that it can tell its
     /// own keys from those of others; the other 12 bytes are random for each lease.
-    fn token(&self, seed: LeaseSeed) -> Result<(Token, u64), Error> {
-        let id = match self.id.get() {
-            Some(id) => *id,
-            None => {
-                let mut id = [0; MANAGER_LEN];
-                self.runtime().fill_with_random(&mut id)?;
-                *self.id.get_or_init(|| id)
-            }
-        };
-        let (mut token, mut jitter_seed) = ([0_u8; Token::LEN], [0_u8; size_of::<u64>()]);
-        let (first, last) = seed.split_at(Token::LEN);
-        token.copy_from_slice(first);
-        jitter_seed.copy_from_slice(last);
-        token[..MANAGER_LEN].copy_from_slice(&id);
+    fn new_token(&self, now: Instant) -> Result<(Token, u64), Error> {
+        let runtime = self.runtime();
+        let seed: LeaseSeed = self
+            .random
+            .next(now, |bytes| runtime.fill_with_random(bytes))?;
+        let (token_bytes, jitter_bytes) = seed.split_at(Token::LEN);
+
+        let mut token = [0_u8; Token::LEN];
+        token.copy_from_slice(token_bytes);
+        token[..MANAGER_LEN].copy_from_slice(&self.get_or_init_id()?);
+
+        let mut jitter_seed = [0_u8; size_of::<u64>()];
+        jitter_seed.copy_from_slice(jitter_bytes);
+
         Ok((Token::from_bytes(token), u64::from_ne_bytes(jitter_seed)))
+    }
+
+    /// Returns the first bytes of all tokens, and draws them at the first call.
+    #[inline]
+    fn get_or_init_id(&self) -> Result<[u8; MANAGER_LEN], Error> {
+        if let Some(id) = self.id.get() {
+            return Ok(*id);
+        }
+
+        let mut id = [0; MANAGER_LEN];
+        self.runtime().fill_with_random(&mut id)?;
+        Ok(*self.id.get_or_init(|| id))
     }
 }

@@ -30,14 +30,16 @@ pub(crate) async fn across_failover<R: Runtime, T, E, F: Future<Output = Result<
         let Err(Error::NotAcquired(failure)) = result.as_ref().map_err(error_of) else {
             return result;
         };
+
         let now = runtime.now();
-        let waited = now.saturating_since(*first_failure_at.get_or_insert(now));
+        let failing_since = *first_failure_at.get_or_insert(now);
+        let waited = now.saturating_since(failing_since);
         if failure.is_taken() || waited >= MAX_COPY_TIME || !had_failover(locks) {
             return result;
         }
 
         // With `replicas`, or without a runtime, the next call may fail at once.
-        let pause = timeout::sleep_in_task(runtime, now.saturating_add(PAUSE));
+        let pause = timeout::sleep_in_task(runtime, now.saturating_add(RETRY_INTERVAL));
         if pause.await.is_err() {
             return result;
         }
@@ -80,4 +82,4 @@ fn had_failover<R: Runtime>(locks: &[Lock<R>]) -> bool {
 /// it is asked for.
 const MAX_COPY_TIME: Duration = Duration::from_secs(30);
 
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);

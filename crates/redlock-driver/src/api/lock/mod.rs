@@ -32,7 +32,9 @@ pub struct Lock<R> {
     resource: Arc<str>,
     /// All resources, if there are several.
     several: Option<Arc<[Arc<str>]>>,
+    /// The key of the fencing counter.
     fencing: Option<Arc<str>>,
+    /// Whether other resources use that counter too.
     shares_counter: bool,
     label: Option<Arc<str>>,
     builder: ConfigBuilder,
@@ -42,6 +44,7 @@ pub struct Lock<R> {
 
 /// Settings.
 impl<R: Runtime> Lock<R> {
+    /// Makes a lock for one resource, with the settings of the manager. An error is kept for the acquire.
     pub(crate) fn new(acquirer: Arc<Acquirer<R>>, defaults: LeaseSpec, resource: Arc<str>) -> Self {
         let builder = defaults.config().to_builder();
         let spec = defaults
@@ -52,6 +55,7 @@ impl<R: Runtime> Lock<R> {
         } else {
             spec
         };
+
         Self {
             acquirer,
             defaults,
@@ -73,16 +77,16 @@ impl<R: Runtime> Lock<R> {
     ) -> Self {
         resources.sort_unstable();
         resources.dedup();
+
         let first = resources.first().cloned().unwrap_or_default();
-        let lock = Self::new(acquirer, defaults, first);
+        let mut lock = Self::new(acquirer, defaults, first);
         if resources.len() == 1 {
             return lock;
         }
-        Self {
-            several: Some(resources.into()),
-            ..lock
-        }
-        .rebuild_spec()
+
+        // An empty list is stored too, so that the acquire reports it.
+        lock.several = Some(resources.into());
+        lock.rebuild_spec()
     }
 
     /// Sets the time after which a lease expires if it is not renewed.
@@ -141,7 +145,8 @@ impl<R: Runtime> Lock<R> {
     /// For a counter that several resources share, use [`shared_fencing`](Self::shared_fencing).
     #[must_use]
     pub fn fencing(mut self, key: impl Into<Arc<str>>) -> Self {
-        (self.fencing, self.shares_counter) = (Some(key.into()), false);
+        self.fencing = Some(key.into());
+        self.shares_counter = false;
         self.rebuild_spec()
     }
 
@@ -155,7 +160,8 @@ impl<R: Runtime> Lock<R> {
     /// On several nodes it does not work through a transport of your own.
     #[must_use]
     pub fn shared_fencing(mut self, key: impl Into<Arc<str>>) -> Self {
-        (self.fencing, self.shares_counter) = (Some(key.into()), true);
+        self.fencing = Some(key.into());
+        self.shares_counter = true;
         self.rebuild_spec()
     }
 

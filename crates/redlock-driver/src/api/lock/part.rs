@@ -26,12 +26,8 @@ impl<R: Runtime> Lock<R> {
     /// Counts the time of a call that has acquired parts, and ends with this error or with none.
     pub(crate) fn count_wait(&self, begun: Instant, error: Option<&Error>) {
         if matches!(error, None | Some(Error::NotAcquired(_))) {
-            self.acquirer
-                .context()
-                .counters
-                .times
-                .waited
-                .record(self.runtime().now().saturating_since(begun));
+            let waited = self.runtime().now().saturating_since(begun);
+            self.acquirer.context().counters.times.waited.record(waited);
         }
     }
 
@@ -56,9 +52,11 @@ impl<R: Runtime> Lock<R> {
 
     /// The key of the fencing counter. A node that always fences stores none.
     pub(crate) fn counter(&self) -> Option<&str> {
-        self.fencing
-            .as_deref()
-            .filter(|_| !self.acquirer.always_fences())
+        if self.acquirer.always_fences() {
+            return None;
+        }
+
+        self.fencing.as_deref()
     }
 
     /// Sorts locks alike in all clients, if they use the same names.

@@ -10,28 +10,23 @@ use crate::redis::cluster::hash_slot;
 use crate::runtime::Runtime;
 
 impl<R: Runtime> Lock<R> {
+    /// Builds the description of this lock's leases, or fails with the first setting that cannot work.
     pub(super) fn build_spec(&self) -> Result<LeaseSpec, Error> {
         let config = self.builder.clone().build()?;
-        if self
-            .several
-            .as_ref()
-            .is_some_and(|resources| resources.is_empty())
-        {
-            return Err(ConfigError::Zero {
-                field: "the number of resources",
-            }
-            .into());
+        if self.resources().is_empty() {
+            let field = "the number of resources";
+            return Err(ConfigError::Zero { field }.into());
         }
+
         // These belong to the nodes, which all locks of the manager share.
         if config.restart_guard() != self.defaults.config().restart_guard() {
-            return Err(ConfigError::PerManager {
-                field: "restart_guard",
-            }
-            .into());
+            let field = "restart_guard";
+            return Err(ConfigError::PerManager { field }.into());
         }
         if config.replicas() != self.defaults.config().replicas() {
             return Err(ConfigError::PerManager { field: "replicas" }.into());
         }
+
         let mut spec = LeaseSpec::new(
             Arc::clone(&self.resource),
             Arc::clone(self.defaults.nodes()),
@@ -45,35 +40,43 @@ impl<R: Runtime> Lock<R> {
             self.acquirer.require_labels()?;
             spec = spec.with_label(Arc::clone(label))?;
         }
-        let Some(fencing) = &self.fencing else {
-            return if self.acquirer.always_fences() {
-                always_fenced(spec, &self.acquirer)
-            } else {
-                Ok(spec)
-            };
-        };
+
+        match &self.fencing {
+            Some(fencing) => self.add_fencing(spec, fencing),
+            None if self.acquirer.always_fences() => always_fenced(spec, &self.acquirer),
+            None => Ok(spec),
+        }
+    }
+
+    /// Adds the fencing counter with this key, if the nodes can keep it.
+    fn add_fencing(&self, mut spec: LeaseSpec, fencing: &Arc<str>) -> Result<LeaseSpec, Error> {
+        // In these cases the client proposes a number, which is an extra of the command.
         let nodes = spec.nodes().len();
-        if (nodes > 1 || spec.config().fencing_by_clock()) && !self.acquirer.supports_extras() {
+        let needs_extras = nodes > 1 || spec.config().fencing_by_clock();
+        if needs_extras && !self.acquirer.supports_extras() {
             return Err(FencingUnsupported { nodes }.into());
         }
+
         if self.shares_counter && nodes > 1 {
             self.acquirer
                 .require_redis("shared_fencing on several nodes")?;
             spec = spec.with_shared_counter();
         }
         let spec = spec.with_fencing(Arc::clone(fencing))?;
+
+        // One script uses both keys, so on a cluster they must be in one slot.
         let resource_slot = hash_slot(self.resource.as_bytes());
         let fencing_slot = hash_slot(fencing.as_bytes());
         if self.acquirer.is_cluster() && resource_slot != fencing_slot {
-            let (resource, fencing_key) = (self.resource.as_ref().into(), fencing.as_ref().into());
             return Err(ConfigError::CrossSlot {
-                resource,
+                resource: self.resource.as_ref().into(),
                 resource_slot,
-                fencing_key,
+                fencing_key: fencing.as_ref().into(),
                 fencing_slot,
             }
             .into());
         }
+
         Ok(spec)
     }
 
@@ -82,11 +85,15 @@ impl<R: Runtime> Lock<R> {
         if !self.acquirer.supports_several_resources() {
             return Err(ConfigError::SeveralResourcesUnsupported);
         }
+        if !self.acquirer.is_cluster() {
+            return Ok(());
+        }
+
         let slot = hash_slot(self.resource.as_bytes());
         let elsewhere = resources
             .iter()
             .find(|resource| hash_slot(resource.as_bytes()) != slot);
-        match elsewhere.filter(|_| self.acquirer.is_cluster()) {
+        match elsewhere {
             None => Ok(()),
             Some(other) => Err(ConfigError::ResourcesCrossSlot {
                 first: self.resource.as_ref().into(),
@@ -102,6 +109,7 @@ pub(super) fn always_fenced(
     spec: LeaseSpec,
     acquirer: &Acquirer<impl Runtime>,
 ) -> Result<LeaseSpec, Error> {
+    // Such a token does not follow the clock, so a lock that asks for that gets none, or an error.
     if spec.config().fencing_by_clock() {
         let is_refused = acquirer
             .context()
@@ -114,6 +122,7 @@ pub(super) fn always_fenced(
             Ok(spec)
         };
     }
+
     let unused = spec.resources().concat() + ":fence";
     spec.with_fencing(unused)
 }

@@ -23,29 +23,20 @@ pub(crate) async fn settle_split_vote<R: Runtime, T, F: Future<Output = Result<T
     mut failure: NotAcquired,
     attempt: impl Fn() -> F,
 ) -> Result<T, Error> {
-    let (runtime, timeout) = (&context.runtime, spec.config().operation_timeout());
+    let runtime = &context.runtime;
+    let timeout = spec.config().operation_timeout();
     let reader = HolderReader {
         context: Arc::clone(context),
         defaults: spec.clone(),
         key: Arc::clone(spec.resource()),
     };
     let end = runtime.now().saturating_add(timeout.saturating_mul(4));
+
     for repetition in 0.. {
-        if !matches!(
-            failure.reason,
-            NotAcquiredReason::Taken | NotAcquiredReason::Mixed
-        ) {
+        if !may_be_split(&failure) {
             break;
         }
-        // A node that has restarted may have forgotten the key of a holder.
-        if failure
-            .quorum
-            .nodes
-            .iter()
-            .any(|node| is_quarantined(&node.outcome))
-        {
-            break;
-        }
+
         let asked = runtime.now();
         match reader.clone().in_task(any_holder).await {
             Ok(None) => {}
@@ -53,34 +44,50 @@ pub(crate) async fn settle_split_vote<R: Runtime, T, F: Future<Output = Result<T
             Err(Error::HolderUnknown(_)) if repetition == 0 && failure.quorum.succeeded > 0 => {}
             Ok(Some(_)) | Err(_) => break,
         }
+
         let now = runtime.now();
         if repetition == MAX_REPETITIONS || now >= end {
             failure.reason = NotAcquiredReason::SplitVote;
             break;
         }
+
         // Attempts split the vote again if they begin within a round trip of each other.
         let round_trip = now.saturating_since(asked).max(MOMENT);
-        let longest = round_trip
+        let max_pause = round_trip
             .saturating_mul(4 << repetition)
-            .min(timeout.min(LONGEST_PAUSE))
+            .min(timeout.min(MAX_PAUSE))
             .min(end.saturating_since(now));
-        let pause = random_pause(random_seed(runtime)?, now, longest);
+        let pause = random_pause(random_seed(runtime)?, now, max_pause);
         timeout::sleep_in_task(runtime, now.saturating_add(pause))
             .await
             .map_err(|_| Error::NoRuntime)?;
+
         match attempt().await {
             Err(Error::NotAcquired(next)) => failure = next,
             other => return other,
         }
     }
+
     Err(failure.into())
+}
+
+/// Returns whether nodes have refused an attempt, and a read can show if a client has a majority.
+fn may_be_split(failure: &NotAcquired) -> bool {
+    let was_refused = matches!(
+        failure.reason,
+        NotAcquiredReason::Taken | NotAcquiredReason::Mixed
+    );
+
+    // A node that has restarted may have forgotten the key of a holder.
+    let nodes = &failure.quorum.nodes;
+    was_refused && !nodes.iter().any(|node| is_quarantined(&node.outcome))
 }
 
 fn is_quarantined(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Fault(fault) if fault.cause().kind() == CauseKind::Quarantined)
 }
 
-/// Returns the holder of one of the resources of a lease.
+/// Returns the holder of one of the resources of a lease. If it finds none, it fails unless all could be read.
 async fn any_holder<R: Runtime>(reader: HolderReader<R>) -> HolderResult {
     let mut reads = FuturesUnordered::new();
     for key in reader.defaults.resources() {
@@ -90,6 +97,7 @@ async fn any_holder<R: Runtime>(reader: HolderReader<R>) -> HolderResult {
         };
         reads.push(async move { reader.read().await });
     }
+
     let mut result = Ok(None);
     while let Some(read) = reads.next().await {
         match read {
@@ -103,4 +111,4 @@ async fn any_holder<R: Runtime>(reader: HolderReader<R>) -> HolderResult {
 
 /// How often an acquire is repeated after a split vote. If the vote is still split then, the caller is told so.
 const MAX_REPETITIONS: u32 = 8;
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(1);

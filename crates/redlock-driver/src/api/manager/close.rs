@@ -19,32 +19,30 @@ pub(crate) async fn while_confirmed<R: Runtime>(
     limit: Duration,
     settled: impl Future<Output = ()>,
 ) {
-    let nodes = || contexts.iter().flat_map(|context| context.nodes.iter());
-    let count_all = || nodes().map(|node| open_at(node).len()).sum::<usize>();
-    let (mut settled, begun) = (pin!(settled), runtime.now());
-    let count_confirmed = || {
-        nodes()
-            .map(|node| node.open_releases().confirmed)
-            .sum::<u64>()
-    };
-    let (mut open, mut confirmed, mut end) =
-        (count_all(), count_confirmed(), begun.saturating_add(limit));
-    while timeout::timeout_at(
-        runtime,
-        end.min(runtime.now().saturating_add(limit / 10)),
-        &mut settled,
-    )
-    .await
-    .is_none()
-    {
-        let (now, before) = (runtime.now(), std::mem::replace(&mut open, count_all()));
-        // The number of open releases also falls when one is given up, because its key has expired.
-        let has_reply = std::mem::replace(&mut confirmed, count_confirmed()) != confirmed;
+    let mut settled = pin!(settled);
+    let begun = runtime.now();
+    let mut counts = ReleaseCounts::of(contexts);
+    let mut end = begun.saturating_add(limit);
+
+    loop {
+        let next_check = end.min(runtime.now().saturating_add(limit / 10));
+        let ended = timeout::timeout_at(runtime, next_check, &mut settled).await;
+        if ended.is_some() {
+            return;
+        }
+
+        let now = runtime.now();
+        let new_counts = ReleaseCounts::of(contexts);
+        let has_progress = new_counts.has_progress_since(&counts);
+        counts = new_counts;
+
         // During a failover the deletes wait for the new primary, which is named later than one `limit`.
         let awaits_primary = now >= end
-            && now.saturating_since(begun) < LONGEST_FAILOVER
-            && nodes().any(|node| node.had_failover(limit));
-        if ((open < before && has_reply) || awaits_primary) && !limit.is_zero() {
+            && now.saturating_since(begun) < MAX_FAILOVER
+            && all_nodes(contexts).any(|node| node.had_failover(limit));
+
+        let gets_more_time = has_progress || awaits_primary;
+        if gets_more_time && !limit.is_zero() {
             end = now.saturating_add(limit);
         } else if now >= end {
             return;
@@ -52,21 +50,48 @@ pub(crate) async fn while_confirmed<R: Runtime>(
     }
 }
 
+/// The releases at all nodes, at one moment.
+struct ReleaseCounts {
+    open: usize,
+    confirmed: u64,
+}
+
+impl ReleaseCounts {
+    fn of<R>(contexts: &[Arc<Context<R>>]) -> Self {
+        Self {
+            open: all_nodes(contexts).map(|node| open_at(node).len()).sum(),
+            confirmed: all_nodes(contexts)
+                .map(|node| node.open_releases().confirmed)
+                .sum(),
+        }
+    }
+
+    const fn has_progress_since(&self, before: &Self) -> bool {
+        // The number of open releases also falls when one is given up, because its key has expired.
+        self.open < before.open && self.confirmed != before.confirmed
+    }
+}
+
+/// Returns the nodes of all these managers.
+pub(super) fn all_nodes<R>(contexts: &[Arc<Context<R>>]) -> impl Iterator<Item = &Node> {
+    contexts.iter().flat_map(|context| context.nodes.iter())
+}
+
 /// Counts the leases without a handle whose release no majority has confirmed. The other leases are counted when their
 /// `release` fails.
 pub(crate) fn count_unreleased(nodes: &[Node]) -> usize {
     let mut unconfirmed = BTreeMap::<_, usize>::new();
     for node in nodes {
-        for release in open_at(node)
-            .into_iter()
-            .filter(|release| release.is_abandoned)
-        {
-            *unconfirmed.entry(release.token).or_default() += 1;
+        for release in open_at(node) {
+            if release.is_abandoned {
+                *unconfirmed.entry(release.token).or_default() += 1;
+            }
         }
     }
-    unconfirmed
-        .values()
-        .filter(|count| nodes.len() - **count < quorum(nodes.len()))
+
+    let confirmations = unconfirmed.values().map(|missing| nodes.len() - missing);
+    confirmations
+        .filter(|count| *count < quorum(nodes.len()))
         .count()
 }
 
@@ -79,4 +104,4 @@ fn open_at(node: &Node) -> Vec<OpenRelease> {
 }
 
 /// Sentinels name the new primary after about a second. If their leader fails, the others get 5 s more.
-const LONGEST_FAILOVER: Duration = Duration::from_secs(15);
+const MAX_FAILOVER: Duration = Duration::from_secs(15);

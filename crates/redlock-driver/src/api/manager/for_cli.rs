@@ -1,16 +1,15 @@
 //! What the program `redlock` needs of a manager. Not part of the API.
 
-use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
 use redlock_core::{Cause, CauseKind, Error, Instant, Reply};
 
 use super::Manager;
+use crate::api::holder::reader::send_until_deadline;
 use crate::node::Node;
 use crate::request::{MANAGER_LEN, Request};
-use crate::runtime::{Runtime, timeout};
+use crate::runtime::Runtime;
 
 #[doc(hidden)]
 impl<R: Runtime> Manager<R> {
@@ -62,29 +61,23 @@ impl<R: Runtime> Manager<R> {
     /// Returns the replies of each node to `GET` and `PTTL`, within the operation timeout. It uses the connections of the
     /// leases, so a program that waits needs no further one. All nodes must be Redis servers.
     pub async fn read_key(&self, key: &str) -> Vec<(Result<Reply, Cause>, Result<Reply, Cause>)> {
-        let (runtime, key) = (self.runtime(), Arc::<str>::from(key));
-        let deadline = runtime
-            .now()
-            .saturating_add(self.config().operation_timeout());
-        let requests =
-            [Request::read, Request::time_left].map(|request| request(Arc::clone(&key), deadline));
-        let ask = async |node: &Node, request| {
-            let mut reply = pin!(node.send_and_wait(request));
-            let reply = timeout::timeout_at(runtime, deadline, &mut reply)
-                .await
-                .or_else(|| {
-                    node.handle_timeout();
-                    reply.now_or_never()
-                });
-            let reply = reply.map(|reply| reply.map_err(|fault| fault.cause().clone()));
-            let reply = reply.unwrap_or_else(|| Err(Cause::new(CauseKind::Timeout)));
-            reply.map_err(|cause| node.explain_timeout(Some(&key), cause))
+        let key = Arc::<str>::from(key);
+        let deadline = self.now().saturating_add(self.config().operation_timeout());
+        let get = Request::read(Arc::clone(&key), deadline);
+        let pttl = Request::time_left(key, deadline);
+
+        let read_at = |node| join(self.send_read(node, &get), self.send_read(node, &pttl));
+        join_all(self.nodes().iter().map(read_at)).await
+    }
+
+    /// Sends a request, and returns its reply, or why there is none by its deadline.
+    async fn send_read(&self, node: &Node, request: &Request) -> Result<Reply, Cause> {
+        let cause = match send_until_deadline(self.runtime(), node, request).await {
+            Some(Ok(reply)) => return Ok(reply),
+            Some(Err(fault)) => fault.cause().clone(),
+            None => Cause::new(CauseKind::Timeout),
         };
-        join_all(
-            self.nodes()
-                .iter()
-                .map(|node| join(ask(node, &requests[0]), ask(node, &requests[1]))),
-        )
-        .await
+
+        Err(node.explain_timeout(Some(&request.key), cause))
     }
 }

@@ -1,9 +1,9 @@
 //! What a manager knows of its nodes.
 
+use std::fmt;
 use std::sync::Arc;
-use std::{fmt, iter};
 
-use redlock_core::{Cause, Error, printable};
+use redlock_core::{Cause, Error, Instant, printable};
 
 use super::Manager;
 use crate::api::holder::HolderReader;
@@ -19,41 +19,41 @@ impl<R: Runtime> Manager<R> {
     #[must_use]
     pub fn health(&self) -> Health {
         let now = self.runtime().now();
-        let state = |(index, node): (usize, &Node)| {
-            let (state, primary) = node.health(now)?;
-            if matches!(state, NodeState::Down { .. }) {
-                return Some((state, primary));
-            }
-            Some((
-                self.acquirer()
-                    .context()
-                    .refusals
-                    .state(now, index)
-                    .unwrap_or(state),
-                primary,
-            ))
-        };
-        let states: Option<Vec<_>> = self.nodes().iter().enumerate().map(state).collect();
-        let states = states.filter(|_| !self.is_closed());
-        let is_open = states.is_some();
-        let states = states
-            .into_iter()
-            .flatten()
-            .chain(iter::repeat((NodeState::Unused, None)));
-        let nodes = self
-            .nodes()
-            .iter()
-            .zip(states)
-            .map(|(node, (state, primary))| NodeHealth {
-                name: Arc::clone(node.name()),
-                state,
-                primary,
-                missing_sentinels: node.missing_sentinels().filter(|_| is_open),
-            });
-        Health {
-            nodes: nodes.collect(),
-            is_open,
+        let nodes: Option<Vec<_>> = (0..self.nodes().len())
+            .map(|index| self.node_health(index, now))
+            .collect();
+
+        match nodes {
+            Some(nodes) if !self.is_closed() => Health {
+                nodes,
+                is_open: true,
+            },
+            // The manager is closed, or this is a forked child.
+            _ => Health {
+                nodes: self.nodes().iter().map(NodeHealth::unused).collect(),
+                is_open: false,
+            },
         }
+    }
+
+    /// Returns the health of the node with this index, or `None` in a forked child.
+    fn node_health(&self, index: usize, now: Instant) -> Option<NodeHealth> {
+        let node = &self.nodes()[index];
+        let (mut state, primary) = node.health(now)?;
+
+        // A node that replies may still refuse leases.
+        if !matches!(state, NodeState::Down { .. })
+            && let Some(refusing) = self.acquirer().context().refusals.state(now, index)
+        {
+            state = refusing;
+        }
+
+        Some(NodeHealth {
+            name: Arc::clone(node.name()),
+            state,
+            primary,
+            missing_sentinels: node.missing_sentinels(),
+        })
     }
 
     /// Asks each node whether it would grant and release a lease, and then returns [`health`](Self::health). Takes at most one
@@ -132,6 +132,7 @@ impl fmt::Display for Health {
             (false, true) => "not usable",
             (false, false) => "not usable: the manager is closed",
         })?;
+
         for NodeHealth { name, state, .. } in &self.nodes {
             if let NodeState::Down { duration, cause } = state {
                 write!(
@@ -142,6 +143,7 @@ impl fmt::Display for Health {
                 )?;
             }
         }
+
         Ok(())
     }
 }
@@ -156,6 +158,15 @@ pub struct NodeHealth {
 }
 
 impl NodeHealth {
+    fn unused(node: &Node) -> Self {
+        Self {
+            name: Arc::clone(node.name()),
+            state: NodeState::Unused,
+            primary: None,
+            missing_sentinels: None,
+        }
+    }
+
     /// Returns the name of the node, as in errors and logs. It has no credentials.
     #[must_use]
     pub fn name(&self) -> &str {

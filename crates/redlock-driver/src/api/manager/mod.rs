@@ -102,6 +102,7 @@ impl<R: Runtime> Manager<R> {
         if nodes.len() < 3 {
             return Err(ConfigError::NodeCount { given: nodes.len() });
         }
+
         let nodes = nodes
             .iter()
             .map(|node| node.build(&runtime, &config))
@@ -114,6 +115,7 @@ impl<R: Runtime> Manager<R> {
         Self::with_counters(runtime, nodes, config, Counters::default())
     }
 
+    /// Makes a manager that records its operations in `counters`.
     fn with_counters(
         runtime: R,
         nodes: Arc<[Node]>,
@@ -124,6 +126,7 @@ impl<R: Runtime> Manager<R> {
         let spec = LeaseSpec::new("resource", names, config)?;
         let context = Arc::new(Context::new(runtime, nodes, counters));
         let acquirer = Arc::new(Acquirer::new(Arc::clone(&context)));
+
         Ok(Self {
             inner: Arc::new(ManagerInner {
                 context,
@@ -356,51 +359,62 @@ impl<R: Runtime> Manager<R> {
     /// Does what [`close`](Self::close) does, and gives up `limit` after the last confirmation.
     #[doc(hidden)]
     pub async fn close_within(&self, limit: Duration) {
+        // A forked child must leave the leases of its parent alone.
         if self.check_process().is_err() {
             return;
         }
+
+        // This begins to release the leases. Each future in `idle` resolves when the last lease of one manager has ended.
         let mut idle = vec![self.inner.context.leases.close()];
         self.inner.acquirer.close();
+
         let dependents = lock(&self.inner.dependents).clone();
         // A dependent manager may send through one that was made earlier, so the latest is closed first.
         let mut contexts: Vec<_> = dependents.iter().rev().filter_map(Weak::upgrade).collect();
         idle.extend(contexts.iter().map(|context| context.leases.close()));
         contexts.push(Arc::clone(&self.inner.context));
-        let nodes: Vec<_> = contexts
-            .iter()
-            .flat_map(|context| context.nodes.iter().cloned())
-            .collect();
+
+        let nodes: Vec<_> = close::all_nodes(&contexts).cloned().collect();
         let lines: Vec<_> = contexts
             .iter()
             .map(|context| Arc::clone(&context.lines))
             .collect();
-        let (own, stopped) = (Arc::clone(&self.inner.context), contexts.clone());
-        let stop = OnDrop::new(move || {
+
+        // The connections are closed when the task below ends, or is dropped.
+        let own = Arc::clone(&self.inner.context);
+        let to_stop = contexts.clone();
+        let stop_all = OnDrop::new(move || {
             own.counters
                 .count_unreleased(close::count_unreleased(&own.nodes));
-            stopped.iter().for_each(|context| stop(context));
+            for context in &to_stop {
+                stop(context);
+            }
         });
+
         let runtime = self.runtime().clone();
         let events = Arc::clone(&self.inner.context.events);
         let (sender, closed) = oneshot::channel();
         let finish = async move {
             let settled = async {
                 // The first poll ends the pause of a node that is down. The end of a claim may wait for that.
-                nodes
-                    .iter()
-                    .for_each(|node| _ = node.settled().now_or_never());
+                for node in &nodes {
+                    let _ = node.settled().now_or_never();
+                }
+
                 // In this order: the last deletes are known when the last lease has ended.
                 join_all(idle).await;
                 join_all(nodes.iter().map(Node::settled)).await;
                 join_all(lines.iter().map(|lines| lines.left(&runtime))).await;
             };
             close::while_confirmed(&runtime, &contexts, limit, settled).await;
-            drop(stop);
+            drop(stop_all);
+
             // The caller may be the `drop` of a blocking manager, so this task calls the listener.
             events.flush().await;
             // The caller may have stopped waiting.
             let _ = sender.send(());
         };
+
         // Without a runtime the task is dropped, which stops everything at once.
         let _ = fork::spawn(self.runtime(), finish);
         if closed.await.is_err() {
@@ -438,6 +452,7 @@ impl<R: Runtime> Manager<R> {
         }
         dependents.push(Arc::downgrade(&manager.inner.context));
         drop(dependents);
+
         // Read after the push. `close` sets it before it looks for dependents, so one of them sees the other.
         if self.inner.context.leases.is_closed() {
             drop(manager.inner.context.leases.close());
