@@ -1,6 +1,8 @@
-//! Revives, deletes and checks all items of a queue. The hidden methods are for the program `redlock`, and not part of the API.
+//! Revives, deletes and checks all items of a queue. The hidden methods are for the program
+//! `redlock`, and not part of the API.
 //!
-//! Each step is one short script that leaves the queue whole. So workers go on meanwhile, and a call may be dropped and repeated.
+//! Each step is one short script that leaves the queue whole. So workers go on meanwhile, and a
+//! call may be dropped and repeated.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -14,11 +16,13 @@ use crate::scripts;
 use crate::time::delay_argument;
 
 impl<R: Runtime> Claims<R> {
-    /// Deletes the dead letters that were set aside at least `older_than` ago, by the server's clock, and returns their number.
-    /// With [`Duration::ZERO`] it deletes all that are there when it begins.
+    /// Deletes the dead letters that were set aside at least `older_than` ago, by the server's
+    /// clock, and returns their number. With [`Duration::ZERO`] it deletes all that are there when
+    /// it begins.
     ///
-    /// An item that is revived or updated meanwhile stays. Items are deleted in batches of up to 256, each within the operation
-    /// timeout, so workers go on. It needs only the permissions of a worker, and works on a server that is full.
+    /// An item that is revived or updated meanwhile stays. Items are deleted in batches of up to
+    /// 256, each within the operation timeout, so workers go on. It needs only the permissions of a
+    /// worker, and works on a server that is full.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -40,7 +44,8 @@ impl<R: Runtime> Claims<R> {
         Ok(deleted)
     }
 
-    /// Does the same as [`clear_failed`](Self::clear_failed), and adds the number to `deleted`, also after an error.
+    /// Does the same as [`clear_failed`](Self::clear_failed), and adds the number to `deleted`,
+    /// also after an error.
     ///
     /// # Errors
     /// As for [`clear_failed`](Self::clear_failed). The step that has failed is not counted.
@@ -84,7 +89,8 @@ impl<R: Runtime> Claims<R> {
         let [items, ready, _, _, failed, added] = self.queue.keys.all();
         let keys = [items, ready, failed, added];
 
-        // Items that fail again go to the end of the list. Without this limit they would be revived for ever.
+        // Items that fail again go to the end of the list. Without this limit they would be revived
+        // for ever.
         let mut left = self.counts().await?.failed;
         while left > 0 {
             let max_items = left.to_string();
@@ -105,8 +111,8 @@ impl<R: Runtime> Claims<R> {
         Ok(())
     }
 
-    /// Deletes all items except those whose claim has not run out, and adds their number to `deleted`. Items that come
-    /// meanwhile may be deleted too. The fencing counter stays.
+    /// Deletes all items except those whose claim has not run out, and adds their number to
+    /// `deleted`. Items that come meanwhile may be deleted too. The fencing counter stays.
     ///
     /// # Errors
     /// As for [`remove`](Self::remove). The step that has failed is not counted.
@@ -117,7 +123,8 @@ impl<R: Runtime> Claims<R> {
             let before = *deleted;
             let mut left = self.clear_some(list, deleted).await?;
 
-            // Producers may add items as fast as they are deleted. After twice the length, those from before are gone.
+            // Producers may add items as fast as they are deleted. After twice the length, those
+            // from before are gone.
             let length = left.saturating_add(*deleted - before);
             let max_deleted = length.saturating_mul(2);
             while left > 0 && *deleted - before < max_deleted {
@@ -135,8 +142,8 @@ impl<R: Runtime> Claims<R> {
         .await
     }
 
-    /// Counts the stored items, also those that are in no list. While the queue changes, the result is approximate. Needs the
-    /// permission for `HSCAN`.
+    /// Counts the stored items, also those that are in no list. While the queue changes, the result
+    /// is approximate. Needs the permission for `HSCAN`.
     ///
     /// # Errors
     /// As for [`counts`](Self::counts).
@@ -148,8 +155,9 @@ impl<R: Runtime> Claims<R> {
             .map(|()| count)
     }
 
-    /// Compares the stored items with the entries of the lists: `Greater` if items are in no list, and `Less` if entries
-    /// have no item. It counts fields, so it may miss a difference. Needs the right to `HLEN`.
+    /// Compares the stored items with the entries of the lists: `Greater` if items are in no list,
+    /// and `Less` if entries have no item. It counts fields, so it may miss a difference. Needs the
+    /// right to `HLEN`.
     ///
     /// # Errors
     /// As for [`counts`](Self::counts).
@@ -174,7 +182,8 @@ impl<R: Runtime> Claims<R> {
         .await
     }
 
-    /// Repeats a script with the cursor that it replies, as for `SCAN`, until that is 0 again. Adds its counts to `total`. Its arguments are `what`, the cursor and `rest`.
+    /// Repeats a script with the cursor that it replies, as for `SCAN`, until that is 0 again. Adds
+    /// its counts to `total`. Its arguments are `what`, the cursor and `rest`.
     async fn all_steps(
         &self,
         script: &'static LuaScript,
@@ -194,7 +203,8 @@ impl<R: Runtime> Claims<R> {
         }
     }
 
-    /// Runs a script that replies with two numbers. Adds the first to `total`, and returns the second.
+    /// Runs a script that replies with two numbers. Adds the first to `total`, and returns the
+    /// second.
     async fn step(
         &self,
         script: &'static LuaScript,

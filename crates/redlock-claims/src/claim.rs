@@ -80,7 +80,8 @@ impl<R: Runtime> Claim<R> {
         self.lease.fencing_token()
     }
 
-    /// How long the item is still this worker's if the claim is not renewed; zero if it is lost. Needs no network.
+    /// How long the item is still this worker's if the claim is not renewed; zero if it is lost.
+    /// Needs no network.
     #[must_use]
     pub fn valid_for(&self) -> Duration {
         self.lease.valid_for()
@@ -92,7 +93,8 @@ impl<R: Runtime> Claim<R> {
         self.lease.is_valid()
     }
 
-    /// Fails if the claim is lost. Call `claim.check()?` between the steps of your work. Needs no network.
+    /// Fails if the claim is lost. Call `claim.check()?` between the steps of your work. Needs no
+    /// network.
     ///
     /// # Errors
     /// [`LockLost`], with the reason.
@@ -105,7 +107,8 @@ impl<R: Runtime> Claim<R> {
         self.lease.lost()
     }
 
-    /// Runs `work` while the item is this worker's. If the claim is lost, the work is dropped at an await point.
+    /// Runs `work` while the item is this worker's. If the claim is lost, the work is dropped at an
+    /// await point.
     ///
     /// # Cancel safety
     /// Dropping the future drops the work. The claim stays as it is. Threads and tasks that the
@@ -160,10 +163,12 @@ impl<R: Runtime> Claim<R> {
         self.end(End::Retry(delay)).await
     }
 
-    /// Sets the item aside at once, because further attempts would fail too. [`Claims::failed`](crate::Claims::failed)
-    /// and `redlock queue` show the first 512 bytes of `reason`, and say if it had more.
+    /// Sets the item aside at once, because further attempts would fail too.
+    /// [`Claims::failed`](crate::Claims::failed) and `redlock queue` show the first 512 bytes of
+    /// `reason`, and say if it had more.
     ///
-    /// An item that was [updated](crate::Claims::add_or_update) during the claim is handed out again with its new payload.
+    /// An item that was [updated](crate::Claims::add_or_update) during the claim is handed out
+    /// again with its new payload.
     ///
     /// # Cancel safety
     /// As for [`complete`](Self::complete).
@@ -174,8 +179,8 @@ impl<R: Runtime> Claim<R> {
         self.end(End::SetAside(stored_reason(reason))).await
     }
 
-    /// Gives the item back untouched, for example because the program ends. The next worker gets it, and the attempt
-    /// does not count.
+    /// Gives the item back untouched, for example because the program ends. The next worker gets
+    /// it, and the attempt does not count.
     ///
     /// # Cancel safety
     /// As for [`complete`](Self::complete).

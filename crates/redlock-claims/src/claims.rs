@@ -29,30 +29,34 @@ use crate::queue::{Queue, replicas_argument, unexpected};
 /// as after `SCRIPT FLUSH`. If the order of items matters, await each add before the next, or use
 /// [`add_many`](Self::add_many).
 ///
-/// With their feature `claims`, the adapters have this type without a parameter, such as `redlock_tokio::claims::Claims`.
+/// With their feature `claims`, the adapters have this type without a parameter, such as
+/// `redlock_tokio::claims::Claims`.
 pub struct Claims<R> {
     name: Arc<str>,
     pub(crate) queue: Arc<Queue<R>>,
     /// Its leases go to the queue, and not to keys of their own.
     pub(crate) manager: Manager<R>,
     lock: Lock<R>,
-    /// The manager of the handle that [`new`](Self::new) has made. Closing it closes those of all configured clones.
+    /// The manager of the handle that [`new`](Self::new) has made. Closing it closes those of all
+    /// configured clones.
     owner: Manager<R>,
-    /// Held by the caller who is the next to get an item that is added. The others wait for their turn.
+    /// Held by the caller who is the next to get an item that is added. The others wait for their
+    /// turn.
     pub(crate) turn: Arc<Mutex<()>>,
 }
 
 impl<R: Runtime> Claims<R> {
     /// Makes a handle for the queue `name`, on the server of a manager with one node. Does no I/O.
     ///
-    /// The keys of `jobs` begin with `{jobs}:`. A name with a `{tag}` of its own is used as it is, so those of
-    /// `shop:{jobs}` begin with `shop:{jobs}:`.
+    /// The keys of `jobs` begin with `{jobs}:`. A name with a `{tag}` of its own is used as it is,
+    /// so those of `shop:{jobs}` begin with `shop:{jobs}:`.
     ///
-    /// Claims have the settings of the manager, with these differences: they are renewed after each third of their ttl
-    /// if the manager has no automatic renewal, and an item has 5 attempts.
+    /// Claims have the settings of the manager, with these differences: they are renewed after each
+    /// third of their ttl if the manager has no automatic renewal, and an item has 5 attempts.
     ///
     /// # Errors
-    /// - [`Error::NoServer`] for a manager with several nodes, or with neither Redis nor a `MemoryServer`.
+    /// - [`Error::NoServer`] for a manager with several nodes, or with neither Redis nor a
+    ///   `MemoryServer`.
     /// - [`Error::InvalidName`] for a name that is empty, or has a brace and no `{tag}`.
     /// - [`Error::Unsupported`] for a manager with `restart_guard`, `hold_at_least` or `repair`.
     pub fn new(manager: &Manager<R>, name: impl Into<Arc<str>>) -> Result<Self, Error> {
@@ -66,8 +70,9 @@ impl<R: Runtime> Claims<R> {
         Self::build(manager, scripts, name.into(), settings, None)
     }
 
-    /// Changes the settings of the claims. `attempts` is how often an item is handed out before it is set aside, and
-    /// `retry_delay` is the pause between two looks at a server that cannot report new items.
+    /// Changes the settings of the claims. `attempts` is how often an item is handed out before it
+    /// is set aside, and `retry_delay` is the pause between two looks at a server that cannot
+    /// report new items.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -78,8 +83,8 @@ impl<R: Runtime> Claims<R> {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Lease`] for settings that cannot work, and [`Error::Unsupported`] for `restart_guard`, `hold_at_least`
-    /// and `repair`.
+    /// [`Error::Lease`] for settings that cannot work, and [`Error::Unsupported`] for
+    /// `restart_guard`, `hold_at_least` and `repair`.
     pub fn configure(
         self,
         change: impl FnOnce(ConfigBuilder) -> ConfigBuilder,
@@ -94,8 +99,8 @@ impl<R: Runtime> Claims<R> {
         )
     }
 
-    /// Makes a handle for another queue that shares the connections and the settings. For the program `redlock`, and not
-    /// part of the API.
+    /// Makes a handle for another queue that shares the connections and the settings. For the
+    /// program `redlock`, and not part of the API.
     ///
     /// # Errors
     /// As for [`new`](Self::new).
@@ -130,7 +135,8 @@ impl<R: Runtime> Claims<R> {
             }
         }
 
-        // A claim is a fenced lease of a manager that sends the queue's scripts in place of its commands. The fencing counter is a field of `items`.
+        // A claim is a fenced lease of a manager that sends the queue's scripts in place of its
+        // commands. The fencing counter is a field of `items`.
         let fence = Arc::clone(&keys.items);
         let queue = Arc::new(Queue::new(parent.clone(), scripts, keys, &config));
         let manager = queue
@@ -151,15 +157,17 @@ impl<R: Runtime> Claims<R> {
 
     /// Claims the next item, or returns `None` if there is none at the moment.
     ///
-    /// It takes one request, and one more for each 64 items on its way that it has to set aside or put off.
+    /// It takes one request, and one more for each 64 items on its way that it has to set aside or
+    /// put off.
     ///
     /// # Cancel safety
-    /// The future may be dropped at any point. An item that the server has handed out meanwhile is given back, and the
-    /// attempt does not count.
+    /// The future may be dropped at any point. An item that the server has handed out meanwhile is
+    /// given back, and the attempt does not count.
     ///
     /// # Errors
-    /// [`Error::Lease`], as for [`Lock::try_acquire`]: if the server cannot be reached or refuses the script, or if
-    /// no async runtime runs here. It has `Closed` if the manager or the queue is closed, also during the call.
+    /// [`Error::Lease`], as for [`Lock::try_acquire`]: if the server cannot be reached or refuses
+    /// the script, or if no async runtime runs here. It has `Closed` if the manager or the queue is
+    /// closed, also during the call.
     pub async fn try_claim(&self) -> Result<Option<Claim<R>>, Error> {
         let lease = loop {
             let unfinished = self.queue.unfinished();
@@ -176,13 +184,16 @@ impl<R: Runtime> Claims<R> {
                 Err(error) => return Err(error.into()),
             }
 
-            // A script reads a limited number of entries. If it has stopped early, the count of unfinished claims has grown, and the claim is repeated. A change by another caller only costs this call one more request.
+            // A script reads a limited number of entries. If it has stopped early, the count of
+            // unfinished claims has grown, and the claim is repeated. A change by another caller
+            // only costs this call one more request.
             if self.queue.unfinished() == unfinished {
                 return Ok(None);
             }
         };
 
-        // If this task was not polled for longer than the ttl, `tokens` has forgotten the item, and the lease is over too.
+        // If this task was not polled for longer than the ttl, `tokens` has forgotten the item, and
+        // the lease is over too.
         let item = self.queue.tokens.deliver(lease.token());
         let operation_timeout = self.config().operation_timeout();
         Ok(item.map(|item| Claim::new(lease, item, Arc::clone(&self.queue), operation_timeout)))
@@ -195,7 +206,8 @@ impl<R: Runtime> Claims<R> {
     ///
     /// Call it before the program ends, or close the manager, which does this too.
     ///
-    /// The attempts count, because the work may have begun. To avoid that, [`release`](Claim::release) the claims.
+    /// The attempts count, because the work may have begun. To avoid that,
+    /// [`release`](Claim::release) the claims.
     pub async fn close(&self) {
         self.owner
             .close_within(self.config().operation_timeout())

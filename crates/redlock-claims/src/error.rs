@@ -11,13 +11,16 @@ use crate::item::{MAX_ID, MAX_PAYLOAD};
 #[derive(Clone, Debug, PartialEq, ThisError)]
 #[non_exhaustive]
 pub enum Error {
-    /// An item was not claimed, for a reason other than that there is none. Also a setting that cannot work.
+    /// An item was not claimed, for a reason other than that there is none. Also a setting that
+    /// cannot work.
     #[error(fmt = describe_lease)]
     Lease(LeaseError),
-    /// The server has not replied as expected. After [`Fault::Unknown`] it may have done what it was asked to.
+    /// The server has not replied as expected. After [`Fault::Unknown`] it may have done what it
+    /// was asked to.
     #[error("the queue cannot be used: {}{}", .0, remedy(.0))]
     Server(Fault),
-    /// The manager has several independent nodes, which have no common queue, or a node that is etcd or a transport.
+    /// The manager has several independent nodes, which have no common queue, or a node that is
+    /// etcd or a transport.
     #[error(
         "a queue needs one logical Redis: make a manager with `Manager::single` and an address"
     )]

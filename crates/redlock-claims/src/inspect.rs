@@ -12,10 +12,11 @@ use crate::queue::unexpected;
 use crate::scripts;
 
 impl<R: Runtime> Claims<R> {
-    /// Returns items that were set aside, with the time and the reason, the oldest first. At most `most` of them;
-    /// [`failed_after`](Self::failed_after) returns the next ones.
+    /// Returns items that were set aside, with the time and the reason, the oldest first. At most
+    /// `most` of them; [`failed_after`](Self::failed_after) returns the next ones.
     ///
-    /// They are read in small pages, each within the operation timeout, so a long list delays no other command.
+    /// They are read in small pages, each within the operation timeout, so a long list delays no
+    /// other command.
     ///
     /// # Errors
     /// As for [`counts`](Self::counts).
@@ -23,8 +24,8 @@ impl<R: Runtime> Claims<R> {
         self.list(List::Failed, None, most).await
     }
 
-    /// Returns the next page of [`failed`](Self::failed): at most `most` items behind `last`. Items may be revived or
-    /// removed between two pages, `last` too.
+    /// Returns the next page of [`failed`](Self::failed): at most `most` items behind `last`. Items
+    /// may be revived or removed between two pages, `last` too.
     ///
     /// ```
     /// # use redlock_tokio::claims::{Claims, Error};
@@ -44,10 +45,12 @@ impl<R: Runtime> Claims<R> {
         self.list(List::Failed, last.position.clone(), most).await
     }
 
-    /// Returns items that a worker has, or had until its claim ran out, in the order in which their claims end. At most
-    /// `most` of them; [`claimed_after`](Self::claimed_after) returns the next ones.
+    /// Returns items that a worker has, or had until its claim ran out, in the order in which their
+    /// claims end. At most `most` of them; [`claimed_after`](Self::claimed_after) returns the next
+    /// ones.
     ///
-    /// They are read in small pages. An item whose claim is renewed between two pages may be returned again.
+    /// They are read in small pages. An item whose claim is renewed between two pages may be
+    /// returned again.
     ///
     /// # Errors
     /// As for [`failed`](Self::failed).
@@ -116,8 +119,8 @@ impl<R: Runtime> Claims<R> {
         }
     }
 
-    /// Puts an item that was set aside at the end of the queue, with all of its attempts. Returns false if there is
-    /// none with this id.
+    /// Puts an item that was set aside at the end of the queue, with all of its attempts. Returns
+    /// false if there is none with this id.
     ///
     /// # Errors
     /// As for [`failed`](Self::failed).
@@ -137,12 +140,14 @@ impl<R: Runtime> Claims<R> {
         .await
     }
 
-    /// Deletes an item, in whatever state it is. A worker that has it loses its claim, and learns that at its next
-    /// renewal. Returns false if there is none with this id.
+    /// Deletes an item, in whatever state it is. A worker that has it loses its claim, and learns
+    /// that at its next renewal. Returns false if there is none with this id.
     ///
-    /// To delete dead letters, use [`clear_failed`](Self::clear_failed): an item may be put back after it was listed.
+    /// To delete dead letters, use [`clear_failed`](Self::clear_failed): an item may be put back
+    /// after it was listed.
     ///
-    /// For an item that is ready, it looks through all of these, which delays other commands if there are very many.
+    /// For an item that is ready, it looks through all of these, which delays other commands if
+    /// there are very many.
     ///
     /// # Errors
     /// As for [`failed`](Self::failed).
@@ -170,7 +175,8 @@ impl List {
         }
     }
 
-    /// Reads an entry of a page, or returns `None` if it is malformed. It has no item if the payload was deleted.
+    /// Reads an entry of a page, or returns `None` if it is malformed. It has no item if the
+    /// payload was deleted.
     fn read_entry(self, entry: Reply) -> Option<(Position, Option<Item>)> {
         let Reply::Array(fields) = entry else {
             return None;
@@ -185,7 +191,8 @@ impl List {
             return Some((position, None));
         };
 
-        // In `claimed`, the member is a token and `extra` is the id. In `failed`, the member is the id and `extra` is the reason.
+        // In `claimed`, the member is a token and `extra` is the id. In `failed`, the member is the
+        // id and `extra` is the reason.
         let item = match (self, extra) {
             (Self::Claimed, id) => Item {
                 claimed_until: time,

@@ -5,7 +5,8 @@ use std::time::SystemTime;
 
 use redlock_driver::Reply;
 
-/// An item of a queue. `Debug` shows it as text, with escapes for control characters and for bytes that are not UTF-8.
+/// An item of a queue. `Debug` shows it as text, with escapes for control characters and for bytes
+/// that are not UTF-8.
 ///
 /// Its times are those of the server's clock. That of a `MemoryServer` begins in 1970.
 #[derive(Clone, PartialEq, Eq)]
@@ -22,8 +23,9 @@ pub struct Item {
     pub claimed_until: Option<SystemTime>,
     /// For a failed item: when it was set aside.
     pub failed_at: Option<SystemTime>,
-    /// For a failed item: the text of [`Claim::set_aside`](crate::Claim::set_aside), or words on how its last attempt has
-    /// ended. `None` if that text was empty, or an older version of this crate has set the item aside.
+    /// For a failed item: the text of [`Claim::set_aside`](crate::Claim::set_aside), or words on
+    /// how its last attempt has ended. `None` if that text was empty, or an older version of this
+    /// crate has set the item aside.
     pub reason: Option<Box<str>>,
     /// Whether `reason` is only the beginning of a text that had more than 512 bytes.
     pub is_reason_cut: bool,
@@ -124,5 +126,6 @@ pub(crate) const MAX_ID: usize = 64 * 1024;
 /// How many bytes of a reason are stored. A full server stores them too.
 const MAX_REASON: usize = 512;
 
-/// Follows a reason that was cut. It is longer than a character, so only such a reason has more than [`MAX_REASON`] bytes.
+/// Follows a reason that was cut. It is longer than a character, so only such a reason has more
+/// than [`MAX_REASON`] bytes.
 const CUT: &str = " [...]";

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use crate::error::Error;
 
-/// The names of the keys. They share a hash tag, which is the name of the queue unless that has one, so
-/// that a cluster keeps them in one slot.
+/// The names of the keys. They share a hash tag, which is the name of the queue unless that has
+/// one, so that a cluster keeps them in one slot.
 #[derive(Debug)]
 pub(crate) struct Keys {
     /// A hash with everything about each item, and the fencing counter.

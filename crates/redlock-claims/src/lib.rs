@@ -6,7 +6,8 @@
 //! | **[`Claims`]** | the queue | `new`, `add`, `claim_within`, `status` |
 //! | **[`Claim`]** | an item that a worker has | `run`, `complete`, `retry_in`, `set_aside` |
 //!
-//! Each adapter, `redlock-blocking` included, has these types with its feature `claims`. Programs use them from there.
+//! Each adapter, `redlock-blocking` included, has these types with its feature `claims`. Programs
+//! use them from there.
 //!
 //! ```no_run
 //! use std::time::Duration;

@@ -1,4 +1,5 @@
-//! One queue on the server: chooses the script for each command of its claims, and reads the replies.
+//! One queue on the server: chooses the script for each command of its claims, and reads the
+//! replies.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -72,8 +73,8 @@ impl<R: Runtime> Queue<R> {
         *self.next_due.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Replaces a timeout with the reason why the server is down. The end of a claim waits for the next connection, so
-    /// its caller does not get the errors of the attempts to connect.
+    /// Replaces a timeout with the reason why the server is down. The end of a claim waits for the
+    /// next connection, so its caller does not get the errors of the attempts to connect.
     pub(crate) fn explain(&self, mut replies: QuorumError) -> QuorumError {
         let is_timeout = |cause: &Cause| cause.kind() == CauseKind::Timeout;
 
@@ -94,7 +95,8 @@ impl<R: Runtime> Queue<R> {
         replies
     }
 
-    /// Takes the item out of the reply to a claim. To the machine of the lease, an empty queue is a key that is taken.
+    /// Takes the item out of the reply to a claim. To the machine of the lease, an empty queue is a
+    /// key that is taken.
     fn on_claim(
         &self,
         token: Token,
@@ -124,7 +126,8 @@ impl<R: Runtime> Queue<R> {
         }
     }
 
-    /// Notes in how many milliseconds the next item is due. The script replies a negative number if there is none, and 0 if it has stopped before it has read all entries.
+    /// Notes in how many milliseconds the next item is due. The script replies a negative number if
+    /// there is none, and 0 if it has stopped before it has read all entries.
     fn on_no_item(&self, now: Instant, millis: i64) {
         if millis == 0 {
             self.unfinished.fetch_add(1, Ordering::Relaxed);
@@ -185,7 +188,8 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
             End::Retry(delay) => {
                 give_back(*delay, "failed", max_attempts, "the last attempt failed")
             }
-            // With a limit of one attempt, only an item that was updated meanwhile is handed out again.
+            // With a limit of one attempt, only an item that was updated meanwhile is handed out
+            // again.
             End::SetAside(reason) => give_back(at_once, "failed", 1, reason),
             End::Unused => give_back(at_once, "unused", max_attempts, "no attempt was left"),
             End::Dropped => give_back(
@@ -205,7 +209,8 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
         }
     }
 
-    /// Takes the item out of the reply to a claim, or tells the caller whether its end was accepted.
+    /// Takes the item out of the reply to a claim, or tells the caller whether its end was
+    /// accepted.
     fn on_reply(&self, pending: PendingCall, reply: Result<Reply, Fault>) -> Result<Reply, Fault> {
         match pending {
             PendingCall::Claim(token, ttl) => self.on_claim(token, ttl, reply),

@@ -15,8 +15,8 @@ use crate::scripts;
 pub struct Counts {
     /// Items that wait for a worker.
     pub ready: u64,
-    /// Items whose delay is not over, or is over and they wait for a worker. Also the suspects of a crash that wait for
-    /// their turn.
+    /// Items whose delay is not over, or is over and they wait for a worker. Also the suspects of a
+    /// crash that wait for their turn.
     pub later: u64,
     /// Items that a worker has, or had until its claim ran out.
     pub claimed: u64,
@@ -24,9 +24,10 @@ pub struct Counts {
     pub failed: u64,
     /// Items that were completed since the queue was created.
     pub completed: u64,
-    /// Items that workers could claim at this moment, which is the number for an autoscaler: all that are ready, those whose
-    /// delay is over, and those whose claim has run out. Each also counts in its state above. The suspects in `later` go one
-    /// at a time, so they count as one at most.
+    /// Items that workers could claim at this moment, which is the number for an autoscaler: all
+    /// that are ready, those whose delay is over, and those whose claim has run out. Each also
+    /// counts in its state above. The suspects in `later` go one at a time, so they count as one at
+    /// most.
     pub due: u64,
 }
 
@@ -36,8 +37,9 @@ pub struct Counts {
 pub struct Status {
     /// How many items the queue has.
     pub counts: Counts,
-    /// The age of the oldest item that waits for a worker, by the server's clock. It counts from when the item was added,
-    /// revived or given back, from the end of its delay, or from when its claim ran out.
+    /// The age of the oldest item that waits for a worker, by the server's clock. It counts from
+    /// when the item was added, revived or given back, from the end of its delay, or from when its
+    /// claim ran out.
     ///
     /// `None` if no item waits. A ready item is left out if an older version of this crate has put
     /// it there, or if 256 others come before it.
@@ -57,8 +59,8 @@ impl<R: Runtime> Claims<R> {
         read_counts(&numbers).ok_or(Error::Server(unexpected()))
     }
 
-    /// Counts the items, and finds the age of the oldest. Returns `None` if the queue has never had an item, for example
-    /// because its name is misspelled. Changes nothing.
+    /// Counts the items, and finds the age of the oldest. Returns `None` if the queue has never had
+    /// an item, for example because its name is misspelled. Changes nothing.
     ///
     /// # Errors
     /// As for [`counts`](Self::counts).

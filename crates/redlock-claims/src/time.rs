@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use redlock_driver::{Instant, Runtime, ScriptRunner};
 
-/// Returns the output of the future, or `None` if the clock reaches `deadline` first or the runtime has stopped. May be
-/// polled anywhere: a task of the runtime keeps the time.
+/// Returns the output of the future, or `None` if the clock reaches `deadline` first or the runtime
+/// has stopped. May be polled anywhere: a task of the runtime keeps the time.
 pub(crate) async fn within<F: Future>(
     scripts: &ScriptRunner<impl Runtime>,
     deadline: Instant,
@@ -27,7 +27,8 @@ pub(crate) async fn within<F: Future>(
     }
 }
 
-/// Returns a delay as a script takes it: milliseconds, rounded up, and few enough for the numbers of Lua.
+/// Returns a delay as a script takes it: milliseconds, rounded up, and few enough for the numbers
+/// of Lua.
 pub(crate) fn delay_argument(delay: Duration) -> String {
     // More than a thousand years.
     const MAX_MILLIS: u128 = 1 << 45;

@@ -25,8 +25,8 @@ pub(crate) enum End {
 
 /// The tokens of claims, from the reply to the claim until the claim ends.
 ///
-/// A lease ends with the delete of its token, which does not say why. This is where the end of a claim finds out
-/// whether its item is completed.
+/// A lease ends with the delete of its token, which does not say why. This is where the end of a
+/// claim finds out whether its item is completed.
 #[derive(Debug, Default)]
 pub(crate) struct Tokens(Mutex<State>);
 
@@ -50,12 +50,14 @@ enum Entry {
 #[derive(Debug)]
 pub(crate) struct Ending {
     pub(crate) end: End,
-    /// Tells the caller whether the server has accepted the end. `None` if no caller waits for that.
+    /// Tells the caller whether the server has accepted the end. `None` if no caller waits for
+    /// that.
     pub(crate) accepted: Option<oneshot::Sender<bool>>,
 }
 
 impl State {
-    /// Counts a reply, and at times removes the entries of callers that went away. A cleanup comes after as many replies as the last one has left entries, so each reply costs the same.
+    /// Counts a reply, and at times removes the entries of callers that went away. A cleanup comes
+    /// after as many replies as the last one has left entries, so each reply costs the same.
     fn clean_up_if_due(&mut self, now: Instant) {
         if self.replies_until_cleanup > 0 {
             self.replies_until_cleanup -= 1;
@@ -102,7 +104,8 @@ impl Tokens {
         }
     }
 
-    /// Sets how the claim ends. The receiver gets the reply of the server. `None` if the claim has ended already.
+    /// Sets how the claim ends. The receiver gets the reply of the server. `None` if the claim has
+    /// ended already.
     pub(crate) fn set_end(&self, token: Token, end: End) -> Option<oneshot::Receiver<bool>> {
         let entries = &mut self.lock().entries;
         let entry = entries.get_mut(&token)?;
@@ -115,8 +118,9 @@ impl Tokens {
         Some(accepted)
     }
 
-    /// Returns how to end the claim of a token, or `None` if it has no item, and forgets the token. A second call for the
-    /// same token comes only if the claim had no reply in time, and then there is nothing to complete.
+    /// Returns how to end the claim of a token, or `None` if it has no item, and forgets the token.
+    /// A second call for the same token comes only if the claim had no reply in time, and then
+    /// there is nothing to complete.
     pub(crate) fn end(&self, token: Token) -> Option<Ending> {
         match self.lock().entries.remove(&token) {
             Some(Entry::Nothing { .. }) => None,

@@ -1,8 +1,8 @@
 //! Waits for an item.
 //!
-//! The callers of one handle take turns, and the one whose turn it is waits in a line with those of other processes.
-//! Only the first in line watches the queue, so an item costs the same for any number of idle workers. A caller that
-//! leaves more items behind wakes as many others.
+//! The callers of one handle take turns, and the one whose turn it is waits in a line with those of
+//! other processes. Only the first in line watches the queue, so an item costs the same for any
+//! number of idle workers. A caller that leaves more items behind wakes as many others.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -17,7 +17,8 @@ use crate::scripts;
 use crate::time::within;
 
 impl<R: Runtime> Claims<R> {
-    /// Claims the next item, and waits for one for at most `patience`. Returns `None` if there was none.
+    /// Claims the next item, and waits for one for at most `patience`. Returns `None` if there was
+    /// none.
     ///
     /// The server reports new items, unless `wake_on_release` is off or `CLIENT TRACKING` is not
     /// available: then the worker asks after each `retry_delay`. Items whose delay is over, and
@@ -25,15 +26,16 @@ impl<R: Runtime> Claims<R> {
     /// reached is asked again as long as there is time. The last [`try_claim`](Self::try_claim) may
     /// begin when `patience` ends, and each of its requests has the operation timeout.
     ///
-    /// Idle processes wait in line, so an item wakes one of them. One that is killed delays an item by up to 1.6 s with the
-    /// default settings. If the user may not run `SET` and `DEL`, there is no line, and each item wakes all of them.
+    /// Idle processes wait in line, so an item wakes one of them. One that is killed delays an item
+    /// by up to 1.6 s with the default settings. If the user may not run `SET` and `DEL`, there is
+    /// no line, and each item wakes all of them.
     ///
     /// # Cancel safety
     /// As for [`try_claim`](Self::try_claim).
     ///
     /// # Errors
-    /// As for [`try_claim`](Self::try_claim), with the reason why the last attempt has failed. An error that is
-    /// not [transient](Error::is_transient) ends the wait at once.
+    /// As for [`try_claim`](Self::try_claim), with the reason why the last attempt has failed. An
+    /// error that is not [transient](Error::is_transient) ends the wait at once.
     pub async fn claim_within(&self, patience: Duration) -> Result<Option<Claim<R>>, Error> {
         let scripts = &self.queue.scripts;
         let runtime = scripts.runtime();
@@ -61,7 +63,8 @@ impl<R: Runtime> Claims<R> {
                 None
             };
 
-            // The waiter needs the runtime, and this future may be polled elsewhere. So a task takes the waiter, and gives it back.
+            // The waiter needs the runtime, and this future may be polled elsewhere. So a task
+            // takes the waiter, and gives it back.
             let manager = self.manager.clone();
             let wait = async move {
                 select(
@@ -79,7 +82,8 @@ impl<R: Runtime> Claims<R> {
         let was_in_line = waiter.is_in_line();
         drop(waiter);
         if was_in_line && matches!(claimed, Ok(Some(_))) {
-            // If no task can be spawned, the other idle workers are not woken together, and take their items one by one.
+            // If no task can be spawned, the other idle workers are not woken together, and take
+            // their items one by one.
             let _ = scripts.spawn(self.clone().wake_others());
         }
 

@@ -30,7 +30,8 @@ pub(crate) async fn check(cluster: Arc<Cluster>) -> Result<(), Cause> {
 /// Describes what is wrong with a member that has replied this to a request for its status.
 fn problem(status: Result<StatusResponse, CallError>) -> Option<String> {
     match status {
-        // Some versions give their status only to root. A member that refuses it runs, and knows a leader.
+        // Some versions give their status only to root. A member that refuses it runs, and knows a
+        // leader.
         Err(error) if error.says("permission denied") => None,
         Err(error) => Some(error.cause.to_string()),
         Ok(status) if !status.errors.is_empty() => Some(status.errors.join(", ")),

@@ -1,9 +1,11 @@
 //! Leases on etcd, for tokio: the same `Lock` and `Lease` as on Redis.
 //!
-//! etcd keeps what it has granted although machines crash and networks fail, as long as a majority of its members works.
-//! Use it if two holders would do harm, and a pause of some seconds would not.
+//! etcd keeps what it has granted although machines crash and networks fail, as long as a majority
+//! of its members works. Use it if two holders would do harm, and a pause of some seconds would
+//! not.
 //!
-//! This crate has the node, [`EtcdNode`]. The other types are those of `redlock-tokio`, which your program needs too:
+//! This crate has the node, [`EtcdNode`]. The other types are those of `redlock-tokio`, which your
+//! program needs too:
 //!
 //! | type | what it is |
 //! | --- | --- |

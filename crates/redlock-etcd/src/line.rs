@@ -1,8 +1,9 @@
 //! Keeps the callers that wait for a key in order, so that only the first of them asks for it.
 //!
-//! Each waiter has a key of its own, its *place*, and watches the place that was created last before it. A place costs
-//! three writes, however long the wait is: its etcd lease is kept alive, which needs no consensus. The line decides only who
-//! asks. If a place is lost or stays too long, leases are as safe as without it.
+//! Each waiter has a key of its own, its *place*, and watches the place that was created last
+//! before it. A place costs three writes, however long the wait is: its etcd lease is kept alive,
+//! which needs no consensus. The line decides only who asks. If a place is lost or stays too long,
+//! leases are as safe as without it.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -33,7 +34,8 @@ pub(crate) struct Lines {
 /// A place that is the first of its line.
 struct First {
     lease: i64,
-    /// A watch has reported the key as free since the last attempt, so the next one need not read it.
+    /// A watch has reported the key as free since the last attempt, so the next one need not read
+    /// it.
     is_free: bool,
 }
 
@@ -57,7 +59,8 @@ impl Lines {
         }
     }
 
-    /// Takes a place until the stream is dropped. The stream says whether it is the first, and ends after any error.
+    /// Takes a place until the stream is dropped. The stream says whether it is the first, and ends
+    /// after any error.
     pub(crate) fn join(
         self: &Arc<Self>,
         key: &Arc<str>,
@@ -108,8 +111,9 @@ impl Lines {
 
     /// Finds out whether an acquire would be refused, without a write to etcd.
     ///
-    /// If the key is free and others wait for it, they get a moment to take it. A race with them would cost the loser
-    /// three writes. A refusal without that wait could be wrong, because they may have crashed.
+    /// If the key is free and others wait for it, they get a moment to take it. A race with them
+    /// would cost the loser three writes. A refusal without that wait could be wrong, because they
+    /// may have crashed.
     pub(crate) async fn check_taken(
         &self,
         key: &Arc<str>,
@@ -154,7 +158,8 @@ impl Lines {
         reply.is_ok_and(|reply| !reply.kvs.is_empty())
     }
 
-    /// Stays in the line, and returns only after an error. Stores the etcd lease in `lease` before a place can have it, so that the caller can revoke it after dropping this future.
+    /// Stays in the line, and returns only after an error. Stores the etcd lease in `lease` before
+    /// a place can have it, so that the caller can revoke it after dropping this future.
     async fn wait(
         &self,
         key: &Arc<str>,
@@ -180,7 +185,8 @@ impl Lines {
         }
     }
 
-    /// Creates a place with this etcd lease, and reports when it has become the first. Returns only after an error.
+    /// Creates a place with this etcd lease, and reports when it has become the first. Returns only
+    /// after an error.
     async fn hold_place(
         &self,
         key: &Arc<str>,
@@ -252,7 +258,8 @@ impl Lines {
         }
     }
 
-    /// Revokes the lease of a place. That deletes the place, and refuses a transaction that is still on its way.
+    /// Revokes the lease of a place. That deletes the place, and refuses a transaction that is
+    /// still on its way.
     async fn leave(&self, key: &str, lease: Option<i64>) {
         let Some(id) = lease else { return };
         self.forget(key, id);
@@ -306,7 +313,8 @@ fn places(key: &str) -> RangeRequest {
     RangeRequest::with_prefix(&[key, MARKER].concat(), 1)
 }
 
-/// Follows the key, so that a permission for a prefix covers the places. With a slash, `etcdctl lock` would wait for them.
+/// Follows the key, so that a permission for a prefix covers the places. With a slash,
+/// `etcdctl lock` would wait for them.
 const MARKER: &str = ":redlock-waiter:";
 
 /// How long the place of a waiter stays after it has crashed or is frozen.

@@ -30,10 +30,12 @@ pub struct EtcdNode {
 }
 
 impl EtcdNode {
-    /// Makes a node from the URLs of the members: `http://host:port`, `https://host:port` or `host:port`. Does no I/O.
+    /// Makes a node from the URLs of the members: `http://host:port`, `https://host:port` or
+    /// `host:port`. Does no I/O.
     ///
-    /// Name all members. A request goes to another one if a member does not reply. Members of different clusters are not
-    /// noticed, and must not be mixed. An `etcd grpc-proxy` may be named as a member, and a learner is skipped.
+    /// Name all members. A request goes to another one if a member does not reply. Members of
+    /// different clusters are not noticed, and must not be mixed. An `etcd grpc-proxy` may be named
+    /// as a member, and a learner is skipped.
     pub fn new(members: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             members: members.into_iter().map(Into::into).collect(),
@@ -43,15 +45,16 @@ impl EtcdNode {
         }
     }
 
-    /// Sets the name and the password for etcd's authentication. The user needs the permission to read and write the keys of
-    /// the locks.
+    /// Sets the name and the password for etcd's authentication. The user needs the permission to
+    /// read and write the keys of the locks.
     #[must_use]
     pub fn user(mut self, name: impl Into<String>, password: impl Into<String>) -> Self {
         self.user = Some((name.into(), password.into()));
         self
     }
 
-    /// Sets the CA that the certificates of the members must come from, in PEM format. Needed for `https` URLs.
+    /// Sets the CA that the certificates of the members must come from, in PEM format. Needed for
+    /// `https` URLs.
     #[cfg(feature = "tls")]
     #[must_use]
     pub fn authority(mut self, pem: impl AsRef<[u8]>) -> Self {
@@ -59,8 +62,9 @@ impl EtcdNode {
         self
     }
 
-    /// Sets the certificate that the members ask for, and its private key, in PEM format. If the members have
-    /// `--client-cert-auth` and authentication, the common name of the certificate is the user.
+    /// Sets the certificate that the members ask for, and its private key, in PEM format. If the
+    /// members have `--client-cert-auth` and authentication, the common name of the certificate is
+    /// the user.
     #[cfg(feature = "tls")]
     #[must_use]
     pub fn client_certificate(
@@ -73,8 +77,8 @@ impl EtcdNode {
         self
     }
 
-    /// Makes the transport by itself, for example to test it with `redlock-conformance`. Its deadlines are times on
-    /// the clock of `runtime`.
+    /// Makes the transport by itself, for example to test it with `redlock-conformance`. Its
+    /// deadlines are times on the clock of `runtime`.
     ///
     /// # Errors
     /// [`ConfigError::InvalidNode`] for a URL that cannot be used.

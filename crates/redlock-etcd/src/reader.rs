@@ -23,7 +23,8 @@ pub struct KeyReader {
 pub struct HeldKey {
     /// The value: the token of the holder, and with a label its details.
     pub value: Vec<u8>,
-    /// The time until the key expires, in whole seconds. `None` if it never does, so it is not the key of a lease.
+    /// The time until the key expires, in whole seconds. `None` if it never does, so it is not the
+    /// key of a lease.
     pub expires_in: Option<Duration>,
 }
 
@@ -73,7 +74,8 @@ impl KeyReader {
             let left = self.call(&time, end).await?.ttl;
             reads += 1;
 
-            // The time is negative if that etcd lease has ended since. An extension ends it too and keeps the key, which is therefore read again.
+            // The time is negative if that etcd lease has ended since. An extension ends it too and
+            // keeps the key, which is therefore read again.
             if left >= 0 || reads == MAX_READS {
                 let left = Duration::from_secs(u64::try_from(left).unwrap_or(0));
                 return Ok(Some(HeldKey {
@@ -86,7 +88,8 @@ impl KeyReader {
         Ok(None)
     }
 
-    /// Lists one page of the keys that begin with `prefix` and expire, without the places of waiters.
+    /// Lists one page of the keys that begin with `prefix` and expire, without the places of
+    /// waiters.
     #[doc(hidden)]
     pub async fn list(
         &self,
@@ -109,7 +112,8 @@ impl KeyReader {
         let with_lease = reply.kvs.iter().filter(|found| found.lease != 0);
         let mut keys: Vec<_> = with_lease.map(|found| found.key.clone()).collect();
         if keys.is_empty() {
-            // etcd 3.7 reports no lease in a range of keys only. With their values, a page could have gigabytes.
+            // etcd 3.7 reports no lease in a range of keys only. With their values, a page could
+            // have gigabytes.
             keys = self.find_expiring(&reply.kvs, limit).await?;
         }
 
@@ -117,8 +121,8 @@ impl KeyReader {
         Ok(KeyPage { keys, next })
     }
 
-    /// Returns those of these consecutive keys that have a lease, in order. Asks whether any of them has one, and then
-    /// the same for each half. Waits for each reply for at most `limit`.
+    /// Returns those of these consecutive keys that have a lease, in order. Asks whether any of
+    /// them has one, and then the same for each half. Waits for each reply for at most `limit`.
     async fn find_expiring(
         &self,
         keys: &[KeyValue],
@@ -166,8 +170,8 @@ impl KeyReader {
             .map_err(|error| error.cause)
     }
 
-    /// Deletes the key if it has this value, and returns whether it had. Its etcd lease stays, because it may have
-    /// further keys, which their holder still uses.
+    /// Deletes the key if it has this value, and returns whether it had. Its etcd lease stays,
+    /// because it may have further keys, which their holder still uses.
     #[doc(hidden)]
     pub async fn delete(
         &self,
@@ -191,7 +195,8 @@ impl KeyReader {
     }
 }
 
-/// How often a key is read whose etcd lease ends each time. After that its time left counts as zero.
+/// How often a key is read whose etcd lease ends each time. After that its time left counts as
+/// zero.
 const MAX_READS: usize = 5;
 
 /// How many keys one request lists.

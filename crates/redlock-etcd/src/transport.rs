@@ -1,6 +1,7 @@
 //! Executes the commands of leases on a cluster.
 //!
-//! A lease speaks the commands of Redis. This module turns them into steps on the keys of etcd, and their results into the replies that Redis would give.
+//! A lease speaks the commands of Redis. This module turns them into steps on the keys of etcd, and
+//! their results into the replies that Redis would give.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -47,7 +48,8 @@ impl EtcdTransport {
         }
     }
 
-    /// Returns the future that executes a command. With `delayed`, the command is a release that leaves the keys until the minimum time of the lease is over.
+    /// Returns the future that executes a command. With `delayed`, the command is a release that
+    /// leaves the keys until the minimum time of the lease is over.
     fn execute(
         &self,
         command: &Command,
@@ -112,7 +114,8 @@ impl EtcdTransport {
         })
     }
 
-    /// Waits for this manager's releases of the keys, for a third of the time at most. A read is faster than a write, and would find the key of a lease that has just ended.
+    /// Waits for this manager's releases of the keys, for a third of the time at most. A read is
+    /// faster than a write, and would find the key of a lease that has just ended.
     async fn wait_for_releases(&self, resources: &[Arc<str>], end: Instant) {
         let third = end.saturating_since(self.cluster.runtime().now()) / 3;
         let finished = self.releases.finished(resources);
@@ -140,7 +143,8 @@ impl EtcdTransport {
             if let Some(index) = self.keys.first_taken(resources, end).await? {
                 return Ok(Acquired::Taken(index));
             }
-            // With several keys it may have no room for that. The place then goes when the caller leaves the line.
+            // With several keys it may have no room for that. The place then goes when the caller
+            // leaves the line.
             None
         };
 
@@ -160,7 +164,8 @@ impl EtcdTransport {
         let keys = Arc::clone(&self.keys);
         let end = self.before(command.deadline);
 
-        // A delayed extension must not shorten a later one. Tasks may start in any order, so their order is noted here and not in the future.
+        // A delayed extension must not shorten a later one. Tasks may start in any order, so their
+        // order is noted here and not in the future.
         let extension = self
             .extensions
             .begin(&command.key, command.intent.token(), ttl);

@@ -13,8 +13,9 @@ use crate::cluster::Cluster;
 
 /// Returns the value of the key, and then each new value, or `None` if it is deleted.
 ///
-/// The watch begins before the key is read, so no change is missed. The other order needs a watch from a past revision,
-/// which etcd serves only every 100 ms. The stream ends if its member fails or loses the leader.
+/// The watch begins before the key is read, so no change is missed. The other order needs a watch
+/// from a past revision, which etcd serves only every 100 ms. The stream ends if its member fails
+/// or loses the leader.
 pub(crate) fn watch(
     cluster: Arc<Cluster>,
     key: Vec<u8>,

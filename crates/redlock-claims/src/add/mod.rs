@@ -24,10 +24,12 @@ impl<R: Runtime> Claims<R> {
     /// worker may have the item and must not miss the change, use
     /// [`add_or_update`](Self::add_or_update).
     ///
-    /// Adds that wait together share one request, and fail together if the server refuses it. A lone add is sent at once.
+    /// Adds that wait together share one request, and fail together if the server refuses it. A
+    /// lone add is sent at once.
     ///
-    /// An id that is in no list, because a key of the queue was deleted or evicted, is added as a new one. If a worker may
-    /// still have that item, it is handed out when the claim ends, or after the ttl of this handle.
+    /// An id that is in no list, because a key of the queue was deleted or evicted, is added as a
+    /// new one. If a worker may still have that item, it is handed out when the claim ends, or
+    /// after the ttl of this handle.
     ///
     /// # Cancel safety
     /// If the future is dropped after its first poll, the item may be added all the same.
@@ -41,7 +43,8 @@ impl<R: Runtime> Claims<R> {
         self.add_in(Duration::ZERO, id, payload).await
     }
 
-    /// Does the same as [`add`](Self::add), for an item that is handed out after `delay` at the earliest.
+    /// Does the same as [`add`](Self::add), for an item that is handed out after `delay` at the
+    /// earliest.
     ///
     /// # Errors
     /// As for [`add`](Self::add).
@@ -76,12 +79,13 @@ impl<R: Runtime> Claims<R> {
     /// If an id occurs twice, only its first valid item is sent. The second is [`Added::Known`],
     /// even if a worker has completed the first by then. If the first fails, both have its error.
     ///
-    /// The items are sent in batches, one after the other and each within the operation timeout. A batch is as large as the link
-    /// has shown that it can carry, and has at most 512 items and 128 KiB. So any number of items blocks neither the server nor
-    /// other calls, and workers may get the first items before the last are added.
+    /// The items are sent in batches, one after the other and each within the operation timeout. A
+    /// batch is as large as the link has shown that it can carry, and has at most 512 items and 128
+    /// KiB. So any number of items blocks neither the server nor other calls, and workers may get
+    /// the first items before the last are added.
     ///
-    /// Look at each result, and repeat only the items that have failed. A worker may have completed the others by then, and
-    /// they would be added again.
+    /// Look at each result, and repeat only the items that have failed. A worker may have completed
+    /// the others by then, and they would be added again.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -108,9 +112,9 @@ impl<R: Runtime> Claims<R> {
     /// If the future is dropped after its first poll, the first items may be added all the same.
     ///
     /// # Errors
-    /// Each item has those of [`add`](Self::add). One that is empty or too large does not affect the others. If a batch
-    /// fails, the later items are not sent: they have its cause, as [`Fault::NotExecuted`]. An item with [`Fault::Unknown`] may
-    /// have been added.
+    /// Each item has those of [`add`](Self::add). One that is empty or too large does not affect
+    /// the others. If a batch fails, the later items are not sent: they have its cause, as
+    /// [`Fault::NotExecuted`]. An item with [`Fault::Unknown`] may have been added.
     ///
     /// [`Fault::NotExecuted`]: redlock_driver::Fault::NotExecuted
     /// [`Fault::Unknown`]: redlock_driver::Fault::Unknown
@@ -140,8 +144,9 @@ impl<R: Runtime> Claims<R> {
         results
     }
 
-    /// Adds an item, or gives the one with this id a new payload and all of its attempts. Either way, a claim that
-    /// begins after this call gets the item. Use it if the id names something that has changed.
+    /// Adds an item, or gives the one with this id a new payload and all of its attempts. Either
+    /// way, a claim that begins after this call gets the item. Use it if the id names something
+    /// that has changed.
     ///
     /// | the item | what happens |
     /// | --- | --- |
@@ -149,8 +154,8 @@ impl<R: Runtime> Claims<R> {
     /// | is claimed | the worker goes on with the old payload. When it completes the item, that goes to the end of the queue |
     /// | was set aside | it goes to the end of the queue |
     ///
-    /// All workers of the queue must be of a version that has this method. An older one deletes the new payload when it
-    /// completes the old one.
+    /// All workers of the queue must be of a version that has this method. An older one deletes the
+    /// new payload when it completes the old one.
     ///
     /// # Cancel safety
     /// As for [`add`](Self::add).
@@ -178,7 +183,8 @@ impl<R: Runtime> Claims<R> {
         }
     }
 
-    /// Sends as many of the first items as there is room for. Returns their number, and a digit for each.
+    /// Sends as many of the first items as there is room for. Returns their number, and a digit for
+    /// each.
     async fn add_first(
         &self,
         call: &ScriptCall,

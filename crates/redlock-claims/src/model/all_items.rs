@@ -1,6 +1,7 @@
 //! Models the scripts that work on many items.
 //!
-//! A script must not block the server, so it works on a limited number of *chunks* of entries, and the client repeats it. The model stops where the script does, so that both reply the same.
+//! A script must not block the server, so it works on a limited number of *chunks* of entries, and
+//! the client repeats it. The model stops where the script does, so that both reply the same.
 
 use std::sync::Arc;
 
@@ -64,7 +65,8 @@ impl Queue {
         Ok(Reply::Int(revived))
     }
 
-    /// Deletes the first items of the list `key`. Replies how many, and how many entries are left for the next run.
+    /// Deletes the first items of the list `key`. Replies how many, and how many entries are left
+    /// for the next run.
     pub(super) fn clear(&mut self, step: &mut Step, key: &[u8]) -> Result<Reply, ServerError> {
         let mut deleted = 0;
         let mut size = 0;
@@ -89,7 +91,8 @@ impl Queue {
         Ok(step_reply(deleted, left))
     }
 
-    /// Deletes items that were set aside before `limit`. Replies how many, and a cursor: 0 at the end, and otherwise `limit`, so that the next run has the same one.
+    /// Deletes items that were set aside before `limit`. Replies how many, and a cursor: 0 at the
+    /// end, and otherwise `limit`, so that the next run has the same one.
     pub(super) fn clear_failed(
         &mut self,
         step: &mut Step,

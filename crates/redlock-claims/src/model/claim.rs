@@ -1,6 +1,8 @@
 //! Models the script that claims the next item.
 //!
-//! A *suspect* is an item that is back after crashes of its workers, and may be their cause. It is handed out *alone*: while no other suspect is claimed. Suspects take turns with the other items. One whose turn has not come is *put off*: it waits in `later`.
+//! A *suspect* is an item that is back after crashes of its workers, and may be their cause. It is
+//! handed out *alone*: while no other suspect is claimed. Suspects take turns with the other items.
+//! One whose turn has not come is *put off*: it waits in `later`.
 
 use std::sync::Arc;
 
@@ -10,7 +12,8 @@ use super::items::{Bytes, Item, MAX_SUSPECTS_IN_A_ROW, Place, Queue, Step, entry
 use super::suspects::FirstLater;
 
 impl Queue {
-    /// Gives the next item to `token`, with a fencing token of at least `proposal`. On the way it sets aside items without attempts, and puts off suspects.
+    /// Gives the next item to `token`, with a fencing token of at least `proposal`. On the way it
+    /// sets aside items without attempts, and puts off suspects.
     ///
     /// Replies the item, or else when to ask again: 0 if it has skipped too many items.
     pub(super) fn claim(
@@ -108,7 +111,8 @@ impl Queue {
         }
     }
 
-    /// Chooses the next id, without the suspects that are put off: that of a claim that has run out, then one that was given back, then delayed and ready items in turns.
+    /// Chooses the next id, without the suspects that are put off: that of a claim that has run
+    /// out, then one that was given back, then delayed and ready items in turns.
     ///
     /// With `avoids_suspects`, the places where further suspects may be come last.
     fn choose_other(

@@ -45,7 +45,8 @@ impl Queue {
         self.first_later(now).suspect.map(|(time, _)| time)
     }
 
-    /// Replies the counts, and the age of the oldest item that can be claimed, or -1 for none. Replies 0 if the queue has never had an item.
+    /// Replies the counts, and the age of the oldest item that can be claimed, or -1 for none.
+    /// Replies 0 if the queue has never had an item.
     pub(super) fn status(&self, now: i64) -> Reply {
         if !self.is_used {
             return Reply::Int(0);
@@ -82,7 +83,8 @@ impl Queue {
         due_times.chain(ready_times).min()
     }
 
-    /// Replies a page of `claimed` or `failed`, behind the entry `after`. The last field of an entry is the id of a claimed item, or the reason of a failed one.
+    /// Replies a page of `claimed` or `failed`, behind the entry `after`. The last field of an
+    /// entry is the id of a claimed item, or the reason of a failed one.
     pub(super) fn list(&self, set: &[u8], max_items: i64, after: Option<(i64, Bytes)>) -> Reply {
         let is_claimed = set == b"claimed";
         let set = if is_claimed {

@@ -1,6 +1,9 @@
-//! Keeps the items of one queue. Unlike on a server, a script is never executed in part, so each item is in one place.
+//! Keeps the items of one queue. Unlike on a server, a script is never executed in part, so each
+//! item is in one place.
 //!
-//! An item is moved by [`Queue::take`] and [`Queue::put`], which keep the lists in step with its [`Place`]. A *suspect* is an item that is back after crashes of its workers. It is handed out *alone*, while no other suspect is claimed, and is *put off* to `later` until then.
+//! An item is moved by [`Queue::take`] and [`Queue::put`], which keep the lists in step with its
+//! [`Place`]. A *suspect* is an item that is back after crashes of its workers. It is handed out
+//! *alone*, while no other suspect is claimed, and is *put off* to `later` until then.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -157,7 +160,8 @@ impl Queue {
         Ok(true)
     }
 
-    /// Deletes the item of a claim, or queues it again if it was updated meanwhile. Returns false if the token has no item.
+    /// Deletes the item of a claim, or queues it again if it was updated meanwhile. Returns false
+    /// if the token has no item.
     pub(super) fn complete(&mut self, step: &mut Step, token: &[u8]) -> Result<bool, ServerError> {
         let Some((id, mut item)) = self.end_claim(step, token)? else {
             return Ok(false);
@@ -173,7 +177,9 @@ impl Queue {
         Ok(true)
     }
 
-    /// Ends a claim, and queues its item again, or after its last attempt sets it aside with `reason`. `attempt` is `failed`, `dropped`, or `unused` if it does not count. Returns false if the token has no item.
+    /// Ends a claim, and queues its item again, or after its last attempt sets it aside with
+    /// `reason`. `attempt` is `failed`, `dropped`, or `unused` if it does not count. Returns false
+    /// if the token has no item.
     pub(super) fn give_back(
         &mut self,
         step: &mut Step,

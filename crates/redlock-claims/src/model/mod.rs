@@ -30,7 +30,8 @@ pub(crate) fn execute(script: QueueScript, call: &mut ModelCall<'_>) -> Result<R
     reply
 }
 
-/// Parses the arguments of a script, and calls its model. Arguments that only a real server needs, such as the one for replicas, are ignored.
+/// Parses the arguments of a script, and calls its model. Arguments that only a real server needs,
+/// such as the one for replicas, are ignored.
 fn run(
     queue: &mut Queue,
     step: &mut Step,

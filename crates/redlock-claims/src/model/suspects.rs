@@ -1,6 +1,7 @@
 //! Models how suspects wait in `later`, before the delayed items.
 //!
-//! A *suspect* is an item that may have crashed its workers. Suspects have times in the past, up to `Queue::suspects`, and the delayed items have later ones.
+//! A *suspect* is an item that may have crashed its workers. Suspects have times in the past, up to
+//! `Queue::suspects`, and the delayed items have later ones.
 
 use super::items::{Bytes, Place, Queue};
 

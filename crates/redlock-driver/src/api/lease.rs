@@ -18,15 +18,16 @@ use thiserror::Error as ThisError;
 use crate::lease::{LeaseInner, Operation};
 use crate::runtime::{Runtime, cooperative};
 
-/// A lease that was acquired. It ends when it is released or dropped, when a quorum of nodes reports that it is gone,
-/// or when the local clock reaches the end of its validity.
+/// A lease that was acquired. It ends when it is released or dropped, when a quorum of nodes
+/// reports that it is gone, or when the local clock reaches the end of its validity.
 ///
-/// A dropped lease is released in the background. [`release`](Self::release) waits for that, and returns the result.
-/// The background work ends with the runtime. So await `release` or [`Manager::close`](crate::Manager::close) at the
-/// end of a program; otherwise the key may stay until its ttl has passed.
+/// A dropped lease is released in the background. [`release`](Self::release) waits for that, and
+/// returns the result. The background work ends with the runtime. So await `release` or
+/// [`Manager::close`](crate::Manager::close) at the end of a program; otherwise the key may stay
+/// until its ttl has passed.
 ///
-/// In a forked child the copy of a lease is not valid: `extend` and `release` fail, and dropping it does nothing. The
-/// parent still holds the lease.
+/// In a forked child the copy of a lease is not valid: `extend` and `release` fail, and dropping it
+/// does nothing. The parent still holds the lease.
 #[must_use = "a lease that is dropped is released at once"]
 pub struct Lease<R: Runtime> {
     inner: Arc<LeaseInner<R>>,
@@ -61,14 +62,15 @@ impl<R: Runtime> Lease<R> {
         self.valid_for() > Duration::ZERO
     }
 
-    /// How long the lease is still held if it is not renewed; zero if it is lost. Reads the clock and needs no network.
+    /// How long the lease is still held if it is not renewed; zero if it is lost. Reads the clock
+    /// and needs no network.
     #[must_use]
     pub fn valid_for(&self) -> Duration {
         self.inner.valid_for()
     }
 
-    /// Fails if the lease is lost. Call `lease.check()?` between the steps of work that computes. Reads the clock and
-    /// needs no network.
+    /// Fails if the lease is lost. Call `lease.check()?` between the steps of work that computes.
+    /// Reads the clock and needs no network.
     ///
     /// # Errors
     /// [`LockLost`], with the reason.
@@ -110,14 +112,15 @@ impl<R: Runtime> Lease<R> {
         self.inner.spec().resources()
     }
 
-    /// The value of the key in Redis, or with a label the start of it. Another program can use it to release the lease.
+    /// The value of the key in Redis, or with a label the start of it. Another program can use it
+    /// to release the lease.
     #[must_use]
     pub fn token(&self) -> Token {
         self.inner.machine(LeaseMachine::token)
     }
 
-    /// Returns a future that resolves with the reason when the lease is lost. It never resolves if the lease is
-    /// released first.
+    /// Returns a future that resolves with the reason when the lease is lost. It never resolves if
+    /// the lease is released first.
     ///
     /// ```
     /// # use redlock_driver::{Lease, Runtime};
@@ -128,16 +131,18 @@ impl<R: Runtime> Lease<R> {
     /// # }
     /// ```
     ///
-    /// Use it instead of [`run`](Self::run) for work that must tidy up after a loss. In a `select!`, poll it first
-    /// (`biased`), because work that ends together with the lease was not done in time.
+    /// Use it instead of [`run`](Self::run) for work that must tidy up after a loss. In a
+    /// `select!`, poll it first (`biased`), because work that ends together with the lease was not
+    /// done in time.
     ///
-    /// Drop or release a lost lease soon. Some nodes may still have its key, which keeps other clients waiting until it
-    /// expires.
+    /// Drop or release a lost lease soon. Some nodes may still have its key, which keeps other
+    /// clients waiting until it expires.
     pub fn lost(&self) -> Lost<R> {
         Lost::new(&self.inner)
     }
 
-    /// Runs `work` while the lease is held. If the lease is lost, the work is dropped at an await point.
+    /// Runs `work` while the lease is held. If the lease is lost, the work is dropped at an await
+    /// point.
     ///
     /// ```
     /// # use redlock_driver::{Lease, Runtime};
@@ -152,8 +157,8 @@ impl<R: Runtime> Lease<R> {
     /// work has spawned go on, so they must own the lease: see [`Lock::run`](crate::Lock::run).
     ///
     /// # Errors
-    /// [`LockLost`] if the lease was lost before the work had ended, or at the same moment. The end of such work may
-    /// have overlapped with another holder.
+    /// [`LockLost`] if the lease was lost before the work had ended, or at the same moment. The end
+    /// of such work may have overlapped with another holder.
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, LockLost> {
         let mut lost = self.lost();
         let mut work = pin!(work);
@@ -177,22 +182,22 @@ impl<R: Runtime> Lease<R> {
         cooperative(pin!(call)).await
     }
 
-    /// Sets the ttl of the lease, starting now, and that of later automatic renewals. This needs a quorum of the nodes.
-    /// The fencing token stays the same.
+    /// Sets the ttl of the lease, starting now, and that of later automatic renewals. This needs a
+    /// quorum of the nodes. The fencing token stays the same.
     ///
-    /// If the outcome of an earlier, shorter extension is unknown, the lease may get less than `ttl`.
-    /// [`valid_for`](Self::valid_for) returns how much.
+    /// If the outcome of an earlier, shorter extension is unknown, the lease may get less than
+    /// `ttl`. [`valid_for`](Self::valid_for) returns how much.
     ///
     /// # Cancel safety
     /// If the future is dropped after its first poll, the extension continues in the background,
     /// unless it still waited for a [listener](crate::Manager::set_listener) that is far behind.
     ///
     /// # Errors
-    /// - [`Error::NotExtended`] if too few nodes replied. The lease is still held until its old end, or until the new
-    ///   one if that is earlier.
+    /// - [`Error::NotExtended`] if too few nodes replied. The lease is still held until its old
+    ///   end, or until the new one if that is earlier.
     /// - [`Error::LockLost`] if the lease is lost.
-    /// - [`Error::Config`] if the ttl is out of bounds, and [`Error::ExtensionPending`] while an earlier extension is
-    ///   in progress. Nothing is sent then.
+    /// - [`Error::Config`] if the ttl is out of bounds, and [`Error::ExtensionPending`] while an
+    ///   earlier extension is in progress. Nothing is sent then.
     /// - [`Error::NoRuntime`] in a forked child.
     pub async fn extend(&self, ttl: Duration) -> Result<(), Error> {
         let call = pin!(async {
@@ -205,7 +210,8 @@ impl<R: Runtime> Lease<R> {
         cooperative(call).await
     }
 
-    /// Releases the lease, and returns as soon as the result is certain. From the first poll on, the lease is not held.
+    /// Releases the lease, and returns as soon as the result is certain. From the first poll on,
+    /// the lease is not held.
     ///
     /// The result does not depend on the slowest nodes. Their keys are deleted in the background.
     ///
@@ -213,8 +219,10 @@ impl<R: Runtime> Lease<R> {
     /// Dropping the future releases the lease too, even before the first poll.
     ///
     /// # Errors
-    /// - [`Error::LockLost`] if the lease had ended before. Another client may have held it meanwhile.
-    /// - [`Error::NotReleased`] if too few nodes have confirmed it. The key expires there with its ttl.
+    /// - [`Error::LockLost`] if the lease had ended before. Another client may have held it
+    ///   meanwhile.
+    /// - [`Error::NotReleased`] if too few nodes have confirmed it. The key expires there with its
+    ///   ttl.
     /// - [`Error::NoRuntime`] in a forked child. The parent still holds the lease.
     pub async fn release(self) -> Result<(), Error> {
         self.inner.check_process()?;
@@ -222,8 +230,9 @@ impl<R: Runtime> Lease<R> {
         self.result_of(Operation::Release).await
     }
 
-    /// Ends the lease here, and keeps the resource locked for `span`, starting now. Within that time another process can
-    /// [take it over](crate::Lock::take_over) with the ticket. Closing the manager does not free the resource.
+    /// Ends the lease here, and keeps the resource locked for `span`, starting now. Within that
+    /// time another process can [take it over](crate::Lock::take_over) with the ticket. Closing the
+    /// manager does not free the resource.
     ///
     /// ```
     /// # use redlock_driver::{Lease, Runtime};
@@ -241,8 +250,8 @@ impl<R: Runtime> Lease<R> {
     ///
     /// # Errors
     /// After any error the lease is released in the background.
-    /// - Those of [`extend`](Self::extend). A node does not count for a span longer than the ttl if a renewal there has
-    ///   no reply, because that renewal could still shorten the span.
+    /// - Those of [`extend`](Self::extend). A node does not count for a span longer than the ttl if
+    ///   a renewal there has no reply, because that renewal could still shorten the span.
     /// - [`Error::Config`] for a lease on several resources, or with `hold_at_least`.
     pub async fn hand_over(self, span: Duration) -> Result<Ticket, Error> {
         self.inner.check_process()?;
@@ -304,11 +313,12 @@ impl<R: Runtime> fmt::Debug for Lease<R> {
     }
 }
 
-/// Resolves when its lease is lost, with the reason. Clones can be awaited in any task, and do not keep the lease
-/// alive.
+/// Resolves when its lease is lost, with the reason. Clones can be awaited in any task, and do not
+/// keep the lease alive.
 ///
-/// It stays pending forever if the lease is released or handed over, because that is not a loss. If the handle of the lease is dropped
-/// or the manager is closed, it resolves with [`LossReason::Closed`].
+/// It stays pending forever if the lease is released or handed over, because that is not a loss. If
+/// the handle of the lease is dropped or the manager is closed, it resolves with
+/// [`LossReason::Closed`].
 #[must_use = "a future does nothing unless it is awaited"]
 pub struct Lost<R> {
     inner: Arc<LeaseInner<R>>,
@@ -371,12 +381,14 @@ impl<R> fmt::Debug for Lost<R> {
 
 /// Why [`Lock::run`](crate::Lock::run) has no plain result. Converts into an [`Error`] with `?`.
 ///
-/// The value of the work is returned as it is, because it may be a `Result` too. So no type of error is forced on it.
+/// The value of the work is returned as it is, because it may be a `Result` too. So no type of
+/// error is forced on it.
 ///
 /// # With `?`
 /// This error can contain the value of the work. So `?` converts it into `anyhow::Error` or
-/// `Box<dyn Error + Send + Sync>` only if that value is `Send + Sync + 'static`. For other values, and for an
-/// error of your own with `From<Error>`, convert it into an [`Error`] first, which drops the value:
+/// `Box<dyn Error + Send + Sync>` only if that value is `Send + Sync + 'static`. For other values,
+/// and for an error of your own with `From<Error>`, convert it into an [`Error`] first, which drops
+/// the value:
 ///
 /// ```
 /// # use redlock_driver::{Error, Lock, Runtime};
@@ -394,8 +406,8 @@ pub enum RunError<T> {
     /// ended. Work without a further `.await` has then run to its end, and its value is dropped.
     #[error(transparent)]
     Lease(#[from] Error),
-    /// The work has finished, but the release found that the lease was lost before. Another client may have held it
-    /// meanwhile.
+    /// The work has finished, but the release found that the lease was lost before. Another client
+    /// may have held it meanwhile.
     #[error("the work has finished, but {lost}")]
     LostMeanwhile {
         /// Why the lease was lost.

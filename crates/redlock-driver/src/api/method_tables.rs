@@ -1,7 +1,9 @@
-//! Tables of the methods of `Manager`, `Lock`, `Lease` and others, for the documentation of the adapters.
+//! Tables of the methods of `Manager`, `Lock`, `Lease` and others, for the documentation of the
+//! adapters.
 //!
-//! The page of an alias for a type of another crate has its methods only through JavaScript. These tables need no script.
-//! The links lead to the adapter's own module `generic`, so that they work where only the adapter is documented.
+//! The page of an alias for a type of another crate has its methods only through JavaScript. These
+//! tables need no script. The links lead to the adapter's own module `generic`, so that they work
+//! where only the adapter is documented.
 
 /// The methods of [`Manager`](crate::Manager), as the text of a doc attribute.
 #[macro_export]

@@ -1,4 +1,5 @@
-//! What users hold and call: managers, locks and leases, and the calls that read or check the nodes.
+//! What users hold and call: managers, locks and leases, and the calls that read or check the
+//! nodes.
 
 pub(crate) mod holder;
 pub(crate) mod lease;

@@ -31,12 +31,14 @@ pub(crate) type AuthToken = Option<MetadataValue<Ascii>>;
 pub(crate) trait Call: Message + Clone + 'static {
     type Reply: Message + Default + 'static;
     const PATH: &'static str;
-    /// Whether a member passes the request on to the leader at once, and does not notice if it is lost there.
+    /// Whether a member passes the request on to the leader at once, and does not notice if it is
+    /// lost there.
     const IS_WRITE: bool = false;
     /// Whether the method takes a stream, here of one request.
     const IS_STREAM: bool = false;
 
-    /// Whether this reply says that the condition of the request does not hold, so that nothing was changed.
+    /// Whether this reply says that the condition of the request does not hold, so that nothing was
+    /// changed.
     fn is_no(_: &Self::Reply) -> bool {
         false
     }
@@ -153,7 +155,8 @@ pub(crate) async fn watch(
 
 /// Sends one request on a stream, whose requests end when the sender is dropped.
 ///
-/// etcd's proxy stops replying when the requests end. But hyper keeps a stream open while they go on.
+/// etcd's proxy stops replying when the requests end. But hyper keeps a stream open while they go
+/// on.
 async fn open_stream<T: Message + 'static, R: Message + Default + 'static>(
     channel: Channel,
     path: &'static str,

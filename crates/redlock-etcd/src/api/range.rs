@@ -14,7 +14,8 @@ impl RangeRequest {
     /// Reads at most `limit` of the keys that begin with `prefix`, without their values.
     pub(crate) fn with_prefix(prefix: &str, limit: i64) -> Self {
         let (key, range_end) = match prefix.as_bytes() {
-            // The range ends before the prefix with its last byte increased. No byte of UTF-8 is 255.
+            // The range ends before the prefix with its last byte increased. No byte of UTF-8
+            // is 255.
             all @ [start @ .., last] => (all.to_vec(), [start, &[last + 1]].concat()),
             // To etcd, this range means all keys.
             [] => (vec![0], vec![0]),

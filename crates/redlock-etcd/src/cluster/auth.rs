@@ -71,8 +71,9 @@ impl Auth {
 
     /// Resolves when a request that waits should get another token. Checks once in each `interval`.
     ///
-    /// A token names a raft index, and a member waits for that index before it accepts or refuses the token. The restore
-    /// of a backup resets the index, so requests with an older token get no reply at all.
+    /// A token names a raft index, and a member waits for that index before it accepts or refuses
+    /// the token. The restore of a backup resets the index, so requests with an older token get no
+    /// reply at all.
     pub(super) async fn silence(&self, token: &AuthToken, runtime: &Tokio, interval: Duration) {
         loop {
             let start = runtime.now();
@@ -98,7 +99,8 @@ impl Auth {
     }
 }
 
-/// How long all requests may stay without a reply before the token is replaced. Most elections are shorter.
+/// How long all requests may stay without a reply before the token is replaced. Most elections are
+/// shorter.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
 /// How often that time is doubled while the silence lasts, which gives 64 s at most.
 const MAX_DOUBLINGS: u32 = 5;

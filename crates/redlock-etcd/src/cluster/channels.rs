@@ -12,9 +12,11 @@ use super::connector::Connector;
 use super::error::CallError;
 use super::executor::Executor;
 
-/// One channel for each member. A channel connects when it is first used, and again after a failure.
+/// One channel for each member. A channel connects when it is first used, and again after a
+/// failure.
 ///
-/// tonic can also balance one channel over several members. It then goes on sending requests to a member that is down.
+/// tonic can also balance one channel over several members. It then goes on sending requests to a
+/// member that is down.
 pub(crate) struct Channels {
     endpoints: Vec<(Endpoint, Connector)>,
     state: Mutex<State>,
@@ -42,7 +44,8 @@ impl Channels {
         }
     }
 
-    /// Returns the channels, which are as many as the members. Makes new ones at the first call, and if the last call was on another runtime.
+    /// Returns the channels, which are as many as the members. Makes new ones at the first call,
+    /// and if the last call was on another runtime.
     pub(crate) fn get(&self) -> Result<Arc<[Channel]>, CallError> {
         let closed = || CallError::permanent(Cause::new(CauseKind::Closed));
         let runtime = Handle::try_current().map_err(|_| closed())?;
@@ -127,6 +130,7 @@ impl Channels {
     }
 }
 
-/// How often a connection with requests in flight is tested, and how long the reply may take. Without that, a member whose
-/// machine has disappeared is noticed after many minutes only. etcd closes connections that are tested every 5 s or more often.
+/// How often a connection with requests in flight is tested, and how long the reply may take.
+/// Without that, a member whose machine has disappeared is noticed after many minutes only. etcd
+/// closes connections that are tested every 5 s or more often.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);

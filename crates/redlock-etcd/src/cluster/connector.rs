@@ -44,7 +44,8 @@ impl Connector {
         *self.step.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns why DNS gave no answer, if the last connection went to the addresses of an earlier one.
+    /// Returns why DNS gave no answer, if the last connection went to the addresses of an earlier
+    /// one.
     pub(super) fn dns_failure(&self) -> Option<Cause> {
         self.dns_failure
             .lock()
@@ -63,7 +64,8 @@ impl Connector {
             .unwrap_or_else(PoisonError::into_inner) = failure;
     }
 
-    /// Looks up the host, and connects to one of its addresses. Notes each step, for the errors of requests that time out meanwhile.
+    /// Looks up the host, and connects to one of its addresses. Notes each step, for the errors of
+    /// requests that time out meanwhile.
     async fn connect(&self, uri: &Uri) -> io::Result<Connected> {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let look_up = self
@@ -91,7 +93,8 @@ impl Connector {
                 ConnectStep::Tcp
             ))
         };
-        // The system repeats a lost packet ever more rarely. With a timeout, a new attempt finds a member that is back sooner.
+        // The system repeats a lost packet ever more rarely. With a timeout, a new attempt finds a
+        // member that is back sooner.
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, attempts)
             .await
             .map_err(late)??;

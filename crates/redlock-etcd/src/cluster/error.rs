@@ -5,7 +5,8 @@ use std::error::Error;
 use redlock_driver::{Cause, CauseKind, io_cause};
 use tonic::{Code, ConnectError, Status};
 
-/// Why a call has no usable reply. Whether it may have been executed is known only to its [`Tries`](super::Tries).
+/// Why a call has no usable reply. Whether it may have been executed is known only to its
+/// [`Tries`](super::Tries).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CallError {
     pub(crate) cause: Cause,
@@ -148,13 +149,15 @@ fn effect_of_reply(status: &Status) -> Effect {
         | Code::Unimplemented => Effect::Refused,
         // etcd also replies this to the request that has filled the database, after executing it.
         Code::ResourceExhausted => Effect::UnknownAndFinal,
-        // etcd's grpc-proxy passes on the text without the code. It may have sent the request more than once.
+        // etcd's grpc-proxy passes on the text without the code. It may have sent the request more
+        // than once.
         Code::Unknown if says(ABOUT_TOKEN) || says(ABOUT_REQUEST) => Effect::UnknownAndFinal,
         _ => Effect::Unknown,
     }
 }
 
-/// Errors of a member that cannot take the request. Their codes differ between the versions of etcd.
+/// Errors of a member that cannot take the request. Their codes differ between the versions of
+/// etcd.
 const ABOUT_MEMBER: &[&str] = &[
     "no leader",
     "too many requests",

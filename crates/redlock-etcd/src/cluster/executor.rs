@@ -28,8 +28,8 @@ struct Task {
 impl Task {
     /// Leaks the future if the process has forked.
     ///
-    /// A socket that is dropped is removed from the epoll instance, which is the parent's too. The parent would get no
-    /// more replies.
+    /// A socket that is dropped is removed from the epoll instance, which is the parent's too. The
+    /// parent would get no more replies.
     fn forget_in_a_child(&mut self) {
         if self.fork_guard.detected_fork() {
             mem::forget(self.future.take());

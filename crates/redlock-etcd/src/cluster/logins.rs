@@ -1,7 +1,8 @@
 //! Sends as few logins as possible.
 //!
-//! etcd hashes the password for each login, also if the client has stopped waiting. When many programs start together,
-//! that takes longer than their commands may. So a login outlasts its command, and the next command gets the reply.
+//! etcd hashes the password for each login, also if the client has stopped waiting. When many
+//! programs start together, that takes longer than their commands may. So a login outlasts its
+//! command, and the next command gets the reply.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -44,10 +45,11 @@ impl Logins {
         }
     }
 
-    /// Waits for the logins at all members, and returns the first token or final error. A transient error is returned only if it comes from `member`.
+    /// Waits for the logins at all members, and returns the first token or final error. A transient
+    /// error is returned only if it comes from `member`.
     ///
-    /// The caller has seen `member` run at `now`. It gets a login only if no member that runs has one, or an urgent one is late.
-    /// If the future is dropped, the login goes on.
+    /// The caller has seen `member` run at `now`. It gets a login only if no member that runs has
+    /// one, or an urgent one is late. If the future is dropped, the login goes on.
     pub(super) async fn ask(
         &self,
         member: usize,
@@ -84,7 +86,8 @@ impl Logins {
         self.sent().clear();
     }
 
-    /// Sends a login to `member` if it has none and all others are late. Returns the logins to wait for, which are at least one.
+    /// Sends a login to `member` if it has none and all others are late. Returns the logins to wait
+    /// for, which are at least one.
     fn send_if_due(&self, member: usize, channel: &Channel, now: Instant) -> Vec<Login> {
         let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
         let mut sent = self.sent();
@@ -94,7 +97,8 @@ impl Logins {
 
         let is_late = |login: &Login| now.saturating_since(login.seen_at) >= LOGIN_TIMEOUT;
         if let Some(own) = sent.iter_mut().find(|login| login.member == member) {
-            // A member that runs gets more time, unless leases depend on the login: it may have passed it to a leader that has died, and then says so only after 7 s.
+            // A member that runs gets more time, unless leases depend on the login: it may have
+            // passed it to a leader that has died, and then says so only after 7 s.
             if !self.is_urgent.load(Ordering::Relaxed) {
                 own.seen_at = now;
             }
@@ -136,11 +140,12 @@ async fn log_in(channel: Channel, credentials: AuthenticateRequest) -> Result<Au
 /// How often a caller that waits for a login finds out which members run.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a member with a login may be silent before another one gets a login too. A renewal at a third of a ttl of
-/// 10 s outlasts it.
+/// How long a member with a login may be silent before another one gets a login too. A renewal at a
+/// third of a ttl of 10 s outlasts it.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// If two members fall silent after their logins, they are probably overloaded. A third login would add to that.
+/// If two members fall silent after their logins, they are probably overloaded. A third login would
+/// add to that.
 const MAX_LOGINS: usize = 2;
 
 /// When a login is given up.

@@ -1,6 +1,7 @@
 //! Sends requests to the members of a cluster until one has replied.
 //!
-//! `end` is the deadline of a call. A *token* is what etcd gives a user at a login. [`Tries`] records whether a request may have been executed.
+//! `end` is the deadline of a call. A *token* is what etcd gives a user at a login. [`Tries`]
+//! records whether a request may have been executed.
 
 mod auth;
 mod channels;
@@ -37,7 +38,8 @@ pub(crate) struct Cluster {
     auth: Option<Auth>,
     /// The member that has replied last.
     current: AtomicUsize,
-    /// The id of the cluster to which the names of the members have led, or 0 before the first reply.
+    /// The id of the cluster to which the names of the members have led, or 0 before the first
+    /// reply.
     id: AtomicU64,
 }
 
@@ -87,8 +89,9 @@ impl Cluster {
         }
     }
 
-    /// Fails if a reply is from another cluster, while a member is reached at its last address because DNS gives no answer.
-    /// The next request then begins with another member, on a new connection.
+    /// Fails if a reply is from another cluster, while a member is reached at its last address
+    /// because DNS gives no answer. The next request then begins with another member, on a new
+    /// connection.
     pub(crate) fn check_id(&self, id: u64) -> Result<(), CallError> {
         if id == self.id.load(Ordering::Relaxed) {
             return Ok(());
@@ -169,10 +172,11 @@ impl Cluster {
 
     /// Sends a request, and returns the reply. Fails at `end`.
     ///
-    /// The request goes to one member after the other until one replies. So it must be a request that may be executed several
-    /// times, and also after `end`.
+    /// The request goes to one member after the other until one replies. So it must be a request
+    /// that may be executed several times, and also after `end`.
     ///
-    /// It starts over with a new token if etcd refuses the old one, but only once, and whenever a token gets no replies for too long.
+    /// It starts over with a new token if etcd refuses the old one, but only once, and whenever a
+    /// token gets no replies for too long.
     pub(crate) async fn change<C: Call>(
         &self,
         request: &C,
@@ -215,7 +219,8 @@ impl Cluster {
                     }
                     is_repeated = true;
                 }
-                // Neither a transient error nor a keep-alive, whose token etcd does not check, shows that the token works.
+                // Neither a transient error nor a keep-alive, whose token etcd does not check,
+                // shows that the token works.
                 Err(error) if !error.is_final => return Err(error),
                 reply if C::IS_STREAM => return reply,
                 reply => {
@@ -237,7 +242,8 @@ impl Cluster {
         }
     }
 
-    /// Gets a new token. `silent` is an old one whose requests get no reply. Other callers use that one meanwhile, because it may be valid.
+    /// Gets a new token. `silent` is an old one whose requests get no reply. Other callers use that
+    /// one meanwhile, because it may be valid.
     ///
     /// The future is large and rarely needed, so callers put it into a box.
     async fn log_in(
@@ -267,7 +273,8 @@ impl Cluster {
         Ok(token)
     }
 
-    /// Waits for a login at one member. If there is a choice of members, it checks at intervals that this one runs, and fails if it does not.
+    /// Waits for a login at one member. If there is a choice of members, it checks at intervals
+    /// that this one runs, and fails if it does not.
     async fn log_in_at(
         &self,
         auth: &Auth,
@@ -277,7 +284,8 @@ impl Cluster {
     ) -> Result<AuthToken, TryError> {
         loop {
             if has_choice {
-                // This cheap request tells a busy member from a frozen one. Some versions refuse it without a token, which also shows that the member runs.
+                // This cheap request tells a busy member from a frozen one. Some versions refuse it
+                // without a token, which also shows that the member runs.
                 let status = api::call(channel.clone(), StatusRequest {}, None).await;
                 if let Err(error) = status.map_err(TryError::from)
                     && error.is_about_member()
@@ -286,7 +294,8 @@ impl Cluster {
                 }
             }
 
-            // Dropping this future does not end the login, so the next round waits for the same one.
+            // Dropping this future does not end the login, so the next round waits for the same
+            // one.
             let login = auth.logins.ask(member, &channel, self.runtime.now());
             if let Some(reply) = self.until(self.after(PROBE_INTERVAL), login).await {
                 return reply;
@@ -294,9 +303,12 @@ impl Cluster {
         }
     }
 
-    /// Calls `send` for one member after the other, at the times of a [`Schedule`], and returns the first reply. With `is_write`, a silent member gets the request again.
+    /// Calls `send` for one member after the other, at the times of a [`Schedule`], and returns the
+    /// first reply. With `is_write`, a silent member gets the request again.
     ///
-    /// `is_no` recognizes a *refusal*: a reply that nothing was changed. Its reason may be that another copy of the request was executed first. So it is returned only after the copies in flight have had a little time to succeed. No further copy is sent meanwhile.
+    /// `is_no` recognizes a *refusal*: a reply that nothing was changed. Its reason may be that
+    /// another copy of the request was executed first. So it is returned only after the copies in
+    /// flight have had a little time to succeed. No further copy is sent meanwhile.
     async fn ask_members<T, F: Future<Output = Result<T, TryError>>>(
         &self,
         send: impl Fn(usize, Channel) -> F,

@@ -54,8 +54,8 @@ impl Schedule {
 
     /// Notes that a member was asked.
     ///
-    /// A member that has passed a write on to a dead leader says so only after 7 s. So a write is sent to it again. The
-    /// pauses grow, so that a slow cluster gets few copies.
+    /// A member that has passed a write on to a dead leader says so only after 7 s. So a write is
+    /// sent to it again. The pauses grow, so that a slow cluster gets few copies.
     pub(super) fn on_sent(&mut self, member: usize, is_write: bool, now: Instant) {
         let silence = ELECTION_TIMEOUT.max(now.saturating_since(self.start) / 2);
         self.members[member].free_at = is_write.then(|| now.saturating_add(silence));
@@ -63,7 +63,8 @@ impl Schedule {
         self.send_at = now.saturating_add(self.reply_timeout);
     }
 
-    /// Notes that a member has failed. The next one is asked at once, and this one again after a pause.
+    /// Notes that a member has failed. The next one is asked at once, and this one again after a
+    /// pause.
     pub(super) fn on_error(&mut self, member: usize, cause: Cause, now: Instant) {
         self.members[member] = Member {
             free_at: Some(now.saturating_add(RETRY_INTERVAL)),

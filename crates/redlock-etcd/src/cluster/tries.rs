@@ -2,10 +2,12 @@
 
 use redlock_driver::{Cause, Fault};
 
-/// The requests that one command has sent to change its key, over all members, logins and repetitions.
+/// The requests that one command has sent to change its key, over all members, logins and
+/// repetitions.
 ///
-/// A transaction cannot be sent without this record, and errors do not convert to a [`Fault`] without it. So the error of
-/// a later step cannot hide that an earlier request may have been executed.
+/// A transaction cannot be sent without this record, and errors do not convert to a [`Fault`]
+/// without it. So the error of a later step cannot hide that an earlier request may have been
+/// executed.
 #[derive(Debug, Default)]
 pub(crate) struct Tries {
     /// How many were executed, may have been, or may still be.

@@ -79,7 +79,8 @@ impl Releases {
         }
     }
 
-    /// Notes that an acquire has stored nothing, so that its delete reads first, and needs no write.
+    /// Notes that an acquire has stored nothing, so that its delete reads first, and needs no
+    /// write.
     pub(crate) fn on_refused(&self, token: Token) {
         let refused = &mut self.lock().refused;
         refused.truncate(MAX_REFUSED - 1);
@@ -96,7 +97,8 @@ impl Releases {
         }
     }
 
-    /// Releases the keys, and returns whether all had the token. Without a reply by `end`, fails and goes on in the background.
+    /// Releases the keys, and returns whether all had the token. Without a reply by `end`, fails
+    /// and goes on in the background.
     pub(crate) fn send(
         self: Arc<Self>,
         release: Release,
@@ -104,7 +106,8 @@ impl Releases {
     ) -> impl Future<Output = Result<bool, Fault>> {
         let keys = Arc::clone(&release.resources);
 
-        // A later acquire waits for this release. Tasks may start in any order, so it is marked here and not in the future.
+        // A later acquire waits for this release. Tasks may start in any order, so it is marked
+        // here and not in the future.
         let mut state = self.lock();
         let was_refused = state.take_refused(release.token);
         let under_way = if was_refused {
@@ -144,7 +147,8 @@ impl Releases {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Executes a release, and returns whether all keys had the token. After a transient error it starts a task that repeats the release, unless too many do so already.
+    /// Executes a release, and returns whether all keys had the token. After a transient error it
+    /// starts a task that repeats the release, unless too many do so already.
     async fn write(self: Arc<Self>, release: Release, end: Instant) -> Result<bool, Fault> {
         let mut tries = Tries::default();
         let error = match self.execute(&release, &mut tries, end).await {
@@ -211,12 +215,14 @@ impl Releases {
 /// How long a release is repeated. A delete does not know the ttl of its key.
 const REPEAT_FOR: Duration = Duration::from_secs(300);
 
-/// The time for one repetition. A transport that was closed is noticed after this time at the latest.
+/// The time for one repetition. A transport that was closed is noticed after this time at the
+/// latest.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How many releases are kept for repetition, and how many of them are sent at a time.
 const MAX_WAITING: usize = 4_096;
 const MAX_SENDING: usize = 16;
 
-/// How many refused acquires are remembered until their deletes come. The deletes of others cost a write.
+/// How many refused acquires are remembered until their deletes come. The deletes of others cost a
+/// write.
 const MAX_REFUSED: usize = 1_024;

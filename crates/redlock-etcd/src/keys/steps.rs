@@ -1,12 +1,12 @@
 //! The steps of a lease on its keys: acquire, extend and release.
 //!
-//! Each acquire and each extension gives the keys a new etcd lease, which is never kept alive. etcd grants a lease by
-//! consensus, so its time begins after the command was sent, and a change of the leader can only make it longer. Keep-alives
-//! do not go through consensus: a leader that was deposed without noticing may reply to them, or end a lease that was kept
-//! alive elsewhere.
+//! Each acquire and each extension gives the keys a new etcd lease, which is never kept alive. etcd
+//! grants a lease by consensus, so its time begins after the command was sent, and a change of the
+//! leader can only make it longer. Keep-alives do not go through consensus: a leader that was
+//! deposed without noticing may reply to them, or end a lease that was kept alive elsewhere.
 //!
-//! Keys that were acquired together share that etcd lease, and revoking it deletes all of them. So each later step must name
-//! them all, as the commands of a lease do.
+//! Keys that were acquired together share that etcd lease, and revoking it deletes all of them. So
+//! each later step must name them all, as the commands of a lease do.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -63,7 +63,8 @@ impl Keys {
 
     /// Sets the keys if all are free.
     ///
-    /// The caller's place in the line is deleted in the same step, so the next waiter gets ready without another write.
+    /// The caller's place in the line is deleted in the same step, so the next waiter gets ready
+    /// without another write.
     pub(crate) async fn acquire(
         &self,
         keys: &[Arc<str>],
@@ -82,7 +83,8 @@ impl Keys {
         created
     }
 
-    /// Sets the keys if all are free, with an etcd lease that is granted already. Deletes `place`, the caller's key in the waiting line, in the same step.
+    /// Sets the keys if all are free, with an etcd lease that is granted already. Deletes `place`,
+    /// the caller's key in the waiting line, in the same step.
     pub(crate) async fn create(
         &self,
         keys: &[Arc<str>],
@@ -118,7 +120,8 @@ impl Keys {
         Ok(Acquired::Taken(taken))
     }
 
-    /// Gives the keys a new lease if all have this value. Starts over if one changes between the read and the write.
+    /// Gives the keys a new lease if all have this value. Starts over if one changes between the
+    /// read and the write.
     pub(crate) async fn extend(
         &self,
         keys: &[Arc<str>],
@@ -134,8 +137,8 @@ impl Keys {
                 return Ok(false);
             }
 
-            // The ttl is taken after the read. If a later extension has written `old`, the new lease begins later than
-            // that one's, and is not shorter.
+            // The ttl is taken after the read. If a later extension has written `old`, the new
+            // lease begins later than that one's, and is not shorter.
             let ttl = extension.ttl();
             let is_replaced = self.replace(&old, value, ttl, tries, end).await?;
             if is_replaced {
@@ -144,7 +147,9 @@ impl Keys {
         }
     }
 
-    /// Releases a lease whose keys must stay for a minimum time. Each key with this value gets `replacement`, and expires at the end of that time. Starts over if one changes between the read and the write.
+    /// Releases a lease whose keys must stay for a minimum time. Each key with this value gets
+    /// `replacement`, and expires at the end of that time. Starts over if one changes between the
+    /// read and the write.
     pub(super) async fn release_later(
         &self,
         keys: &[Arc<str>],
@@ -175,10 +180,12 @@ impl Keys {
         }
     }
 
-    /// Gives the keys this value and a new lease. Returns false if one has changed since `old` was read.
+    /// Gives the keys this value and a new lease. Returns false if one has changed since `old` was
+    /// read.
     ///
-    /// The transaction names the revisions that it replaces. If it compared the value, a transaction that was delayed could
-    /// follow that of a later extension, and give the keys back to the older lease, which ends first.
+    /// The transaction names the revisions that it replaces. If it compared the value, a
+    /// transaction that was delayed could follow that of a later extension, and give the keys back
+    /// to the older lease, which ends first.
     async fn replace(
         &self,
         old: &[KeyValue],
@@ -193,7 +200,8 @@ impl Keys {
             .map(|old| (&*old.key, Condition::ChangedAt(old.mod_revision)));
         let put = transaction::put(unchanged, value, lease);
 
-        // Only a reply shows which lease the keys have. Revoking that one would delete them, so after an error both stay.
+        // Only a reply shows which lease the keys have. Revoking that one would delete them, so
+        // after an error both stay.
         let reply = self.change(&put, tries, end).await?;
         let replaced = if reply.succeeded {
             old.len()
@@ -214,7 +222,8 @@ impl Keys {
         Ok(replaced == old.len())
     }
 
-    /// Deletes each key that has this value. If some lack it, the others take a further transaction.
+    /// Deletes each key that has this value. If some lack it, the others take a further
+    /// transaction.
     pub(super) async fn delete(
         &self,
         keys: &[Arc<str>],
@@ -245,8 +254,9 @@ impl Keys {
         }
     }
 
-    /// Deletes the keys by ending their lease. A full database refuses transactions, also those that only read or delete. It
-    /// refuses all extensions too, so the keys cannot get another lease meanwhile.
+    /// Deletes the keys by ending their lease. A full database refuses transactions, also those
+    /// that only read or delete. It refuses all extensions too, so the keys cannot get another
+    /// lease meanwhile.
     async fn end_lease(
         &self,
         keys: &[Arc<str>],
@@ -350,8 +360,8 @@ impl Keys {
         Ok(reply)
     }
 
-    /// Fails if the database has a lower revision than before the request. Then it was restored from a backup, and a lease
-    /// would get a fencing token that was given out before.
+    /// Fails if the database has a lower revision than before the request. Then it was restored
+    /// from a backup, and a lease would get a fencing token that was given out before.
     fn check_revision(&self, before: i64, header: Option<ResponseHeader>) -> Result<(), CallError> {
         // The revisions of another cluster cannot be compared.
         self.cluster

@@ -1,7 +1,8 @@
 //! Transactions on the keys of one lease: what they compare, what they change, and what they reply.
 //!
-//! etcd limits each of the three lists of a transaction to `--max-txn-ops` entries, by default 128, and a nested transaction
-//! gets only what its parent leaves. A lease may have 128 keys, so each list has one entry for a key, and none is nested.
+//! etcd limits each of the three lists of a transaction to `--max-txn-ops` entries, by default 128,
+//! and a nested transaction gets only what its parent leaves. A lease may have 128 keys, so each
+//! list has one entry for a key, and none is nested.
 
 use crate::api::compare::{CompareTarget, TargetUnion};
 use crate::api::request_op::Request;
@@ -21,7 +22,8 @@ pub(super) enum Condition<'a> {
     Value(&'a [u8]),
 }
 
-/// Sets the keys, and lets them expire with `lease`. If a condition does not hold, reads them instead.
+/// Sets the keys, and lets them expire with `lease`. If a condition does not hold, reads them
+/// instead.
 ///
 /// etcd refuses the whole transaction if there is no such lease.
 pub(super) fn put<'a>(
@@ -38,7 +40,8 @@ pub(super) fn put<'a>(
     })
 }
 
-/// Deletes the keys, and replies what they were. If one of them lacks this value, reads them instead.
+/// Deletes the keys, and replies what they were. If one of them lacks this value, reads them
+/// instead.
 pub(crate) fn delete<'a>(keys: impl IntoIterator<Item = &'a [u8]>, value: &'a [u8]) -> TxnRequest {
     let keys = keys.into_iter().map(|key| (key, Condition::Value(value)));
     change_or_read(keys, |key| {

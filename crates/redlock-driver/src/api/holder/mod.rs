@@ -15,11 +15,12 @@ pub use self::watch::HolderWatch;
 
 /// The holder of a resource. It has details only if the lease has a [`label`](crate::Lock::label).
 ///
-/// Two leases give different values, even if their details are equal. The texts come from another process: `Display`
-/// escapes them, and the methods do not.
+/// Two leases give different values, even if their details are equal. The texts come from another
+/// process: `Display` escapes them, and the methods do not.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Holder {
-    /// A hash of the value. The value itself is not kept, because its token would let a reader release the lease.
+    /// A hash of the value. The value itself is not kept, because its token would let a reader
+    /// release the lease.
     digest: u64,
     info: Option<HolderInfo>,
     is_released: bool,

@@ -1,7 +1,8 @@
 //! Finds out whether nodes grant and release leases.
 //!
-//! That takes a *trial* of two requests: the `SET` of an acquire, on a key that no lease has, and a script that sets and
-//! deletes that key. If the user has no permission for the key, the script uses the resource itself.
+//! That takes a *trial* of two requests: the `SET` of an acquire, on a key that no lease has, and a
+//! script that sets and deletes that key. If the user has no permission for the key, the script
+//! uses the resource itself.
 
 use std::sync::Arc;
 
@@ -56,8 +57,9 @@ impl<R: Runtime> HolderReader<R> {
         join3(join_all(trials), join_all(reads), self.retry(refused)).await;
     }
 
-    /// Does what [`read`](Self::read) does, and makes a trial at the nodes that refuse leases. A service that reports
-    /// an outage may get no more requests. If its health check only reads, it would never learn that the outage is over.
+    /// Does what [`read`](Self::read) does, and makes a trial at the nodes that refuse leases. A
+    /// service that reports an outage may get no more requests. If its health check only reads, it
+    /// would never learn that the outage is over.
     pub(crate) async fn read_and_retry(self) -> HolderResult {
         let retry = self.retry(self.context.refusals.open());
         let ((), holder) = join(retry, self.read()).await;
@@ -194,8 +196,8 @@ impl<R: Runtime> HolderReader<R> {
     }
 }
 
-/// Returns the key of a trial. It begins with the resource, so the same access rules cover it. On a Cluster it has the slot
-/// of the resource, unless that has braces that are no tag.
+/// Returns the key of a trial. It begins with the resource, so the same access rules cover it. On a
+/// Cluster it has the slot of the resource, unless that has braces that are no tag.
 fn trial_key(resource: &str) -> String {
     let tag = if resource.contains(['{', '}']) {
         "probe"

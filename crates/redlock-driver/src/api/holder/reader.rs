@@ -28,7 +28,8 @@ pub(crate) struct HolderReader<R> {
 }
 
 impl<R: Runtime> HolderReader<R> {
-    /// Runs `read` in a task of the runtime, so that this future may be polled anywhere. Dropping it ends the task.
+    /// Runs `read` in a task of the runtime, so that this future may be polled anywhere. Dropping
+    /// it ends the task.
     pub(crate) async fn in_task<F>(self, read: impl FnOnce(Self) -> F) -> HolderResult
     where
         F: Future<Output = HolderResult> + Send + 'static,
@@ -97,7 +98,8 @@ impl<R: Runtime> HolderReader<R> {
                 Verdict::Unknown => continue,
             };
             if !replies.is_empty() {
-                // The other reads go on until their deadline, or `Manager::health` would not learn of a silent node.
+                // The other reads go on until their deadline, or `Manager::health` would not learn
+                // of a silent node.
                 let _ = fork::spawn(runtime, replies.for_each(async |_| ()));
             }
             return Ok(holder);

@@ -14,11 +14,13 @@ use super::reader::{HolderReader, HolderResult};
 use crate::request::{KeyState, KeyWatch};
 use crate::runtime::{Runtime, timeout};
 
-/// A stream of the holders of a resource. Made by [`Manager::watch_holder`](crate::Manager::watch_holder).
+/// A stream of the holders of a resource. Made by
+/// [`Manager::watch_holder`](crate::Manager::watch_holder).
 ///
-/// It reads the key when a node reports a change, and also each second. A state that lasts only briefly may be skipped,
-/// and a new lease of the same process is a change. With `wake_on_release(false)` it reads only each second.
-/// [`Error::HolderUnknown`] comes once for each outage, and the stream goes on. It ends after any other error.
+/// It reads the key when a node reports a change, and also each second. A state that lasts only
+/// briefly may be skipped, and a new lease of the same process is a change. With
+/// `wake_on_release(false)` it reads only each second. [`Error::HolderUnknown`] comes once for each
+/// outage, and the stream goes on. It ends after any other error.
 #[must_use = "a watch does nothing until it is polled"]
 pub struct HolderWatch(BoxStream<'static, HolderResult>);
 
@@ -63,7 +65,8 @@ impl fmt::Debug for HolderWatch {
     }
 }
 
-/// Reads until the result is not `last`. The nodes are watched only meanwhile, so that no events pile up for a slow caller.
+/// Reads until the result is not `last`. The nodes are watched only meanwhile, so that no events
+/// pile up for a slow caller.
 async fn next_change<R: Runtime>(
     reader: HolderReader<R>,
     last: Option<HolderResult>,
@@ -117,7 +120,8 @@ struct Hints {
 }
 
 impl Hints {
-    /// Takes the reports that have come, and returns whether they have changed the value. A renewal leaves it as it is.
+    /// Takes the reports that have come, and returns whether they have changed the value. A renewal
+    /// leaves it as it is.
     fn poll_changed(&mut self, cx: &mut Context<'_>) -> bool {
         let before = self.last;
         while let Some(watch) = &mut self.watch

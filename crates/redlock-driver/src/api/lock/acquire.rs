@@ -1,6 +1,8 @@
 //! Acquires a lease: waits for the permit, and starts the state machine.
 //!
-//! The callers of one manager take turns for a resource. The one with the *permit* asks the nodes, and the others wait at the [`PermitGate`]. Leases of a manager that follow each other on a resource form a *series*. During one, a caller may have to let other processes go first.
+//! The callers of one manager take turns for a resource. The one with the *permit* asks the nodes,
+//! and the others wait at the [`PermitGate`]. Leases of a manager that follow each other on a
+//! resource form a *series*. During one, a caller may have to let other processes go first.
 
 use std::sync::{Arc, OnceLock};
 
@@ -133,7 +135,8 @@ impl<R: Runtime> Acquirer<R> {
         self.context.check_process()?;
         self.context.wait_for_listener().await;
 
-        // If clients split the votes of the nodes, all are refused, and must ask again. Callers whose time ends together share one attempt, and only the one that has made it does that.
+        // If clients split the votes of the nodes, all are refused, and must ask again. Callers
+        // whose time ends together share one attempt, and only the one that has made it does that.
         let may_split = matches!(mode, AcquireMode::Attempts) && self.context.nodes.len() > 1;
         let mut has_asked = false;
         let acquired = match self
@@ -141,8 +144,8 @@ impl<R: Runtime> Acquirer<R> {
             .await
         {
             Err(Error::NotAcquired(failure)) if may_split && has_asked => {
-                // The stats have counted this call with its failure. So the repetitions run as parts, which are not
-                // counted as calls.
+                // The stats have counted this call with its failure. So the repetitions run as
+                // parts, which are not counted as calls.
                 let begun = part_of.unwrap_or_else(|| self.runtime().now());
                 let attempt = || self.try_acquire(&spec, AcquireMode::Once, Some(begun), || ());
 
@@ -162,7 +165,8 @@ impl<R: Runtime> Acquirer<R> {
         self.explain(acquired).await
     }
 
-    /// Takes over a lease. It waits behind no other caller, because those wait for the end of this lease.
+    /// Takes over a lease. It waits behind no other caller, because those wait for the end of this
+    /// lease.
     pub(crate) async fn take_over(
         &self,
         spec: LeaseSpec,
@@ -206,15 +210,16 @@ impl<R: Runtime> Acquirer<R> {
             return acquired;
         }
 
-        // When the manager is closed, its leases end with the same error as when their runtime stops.
+        // When the manager is closed, its leases end with the same error as when their runtime
+        // stops.
         if self.context.leases.is_closed() {
             return Err(Error::Closed);
         }
 
         let is_within_runtime = self.context.runtime.spawn(async {}).is_ok();
         if is_within_runtime {
-            // The runtime is shutting down. It ends a task only when the task yields, and a caller may acquire in a
-            // loop.
+            // The runtime is shutting down. It ends a task only when the task yields, and a caller
+            // may acquire in a loop.
             timeout::yield_now().await;
         }
 
@@ -223,7 +228,8 @@ impl<R: Runtime> Acquirer<R> {
 
     /// Waits for the permit, makes a lease, and runs its attempts in the time that is left.
     ///
-    /// `on_gate_passed` is called if this caller asks the nodes itself. One whose time is over does that without the permit, unless another caller makes the last attempt for it.
+    /// `on_gate_passed` is called if this caller asks the nodes itself. One whose time is over does
+    /// that without the permit, unless another caller makes the last attempt for it.
     async fn try_acquire(
         &self,
         spec: &LeaseSpec,
@@ -250,7 +256,8 @@ impl<R: Runtime> Acquirer<R> {
         let may_wait = turn.permit.is_some() && waited < mode.max_permit_wait(config);
         let retry_delay = may_wait.then(|| config.retry_delay());
 
-        // Leases on different sets of resources form a series by the one that they pass on to each other.
+        // Leases on different sets of resources form a series by the one that they pass on to each
+        // other.
         let resource = spec
             .resources()
             .get(turn.passed_on)
@@ -270,7 +277,8 @@ impl<R: Runtime> Acquirer<R> {
         // From here on, dropping this future drops the lease, which deletes its keys.
         let handle = Lease::new(Arc::clone(&lease));
 
-        // The validity starts here. An earlier reading of the clock is safe too, and saves a reading.
+        // The validity starts here. An earlier reading of the clock is safe too, and saves a
+        // reading.
         let now = if waited.is_zero() {
             begun
         } else {
@@ -302,8 +310,9 @@ impl<R: Runtime> Acquirer<R> {
         Ok(handle)
     }
 
-    /// Makes the token of a lease, and the seed of its jitter. All tokens of a manager begin alike, so that it can tell its
-    /// own keys from those of others; the other 12 bytes are random for each lease.
+    /// Makes the token of a lease, and the seed of its jitter. All tokens of a manager begin alike,
+    /// so that it can tell its own keys from those of others; the other 12 bytes are random for
+    /// each lease.
     fn new_token(&self, now: Instant) -> Result<(Token, u64), Error> {
         let runtime = self.runtime();
         let seed: LeaseSeed = self

@@ -21,9 +21,11 @@ use crate::api::lease::{Lease, RunError};
 use crate::runtime::{Runtime, cooperative_if};
 use crate::wait::AcquireMode;
 
-/// Acquires leases on a resource, or on several at once, any number of times and from any task. Cheap to clone.
+/// Acquires leases on a resource, or on several at once, any number of times and from any task.
+/// Cheap to clone.
 ///
-/// The settings start as those of the manager. Invalid settings are reported by the acquire, before anything is sent.
+/// The settings start as those of the manager. Invalid settings are reported by the acquire, before
+/// anything is sent.
 pub struct Lock<R> {
     acquirer: Arc<Acquirer<R>>,
     /// The nodes and settings of the manager.
@@ -44,7 +46,8 @@ pub struct Lock<R> {
 
 /// Settings.
 impl<R: Runtime> Lock<R> {
-    /// Makes a lock for one resource, with the settings of the manager. An error is kept for the acquire.
+    /// Makes a lock for one resource, with the settings of the manager. An error is kept for the
+    /// acquire.
     pub(crate) fn new(acquirer: Arc<Acquirer<R>>, defaults: LeaseSpec, resource: Arc<str>) -> Self {
         let builder = defaults.config().to_builder();
         let spec = defaults
@@ -95,20 +98,23 @@ impl<R: Runtime> Lock<R> {
         self.configure(|settings| settings.ttl(ttl))
     }
 
-    /// Renews the lease automatically while it is held. A duration is the interval; [`Renewal`] has other choices.
+    /// Renews the lease automatically while it is held. A duration is the interval; [`Renewal`] has
+    /// other choices.
     ///
-    /// The runtime's threads send the renewals. If work computes for long without an `.await`, no renewal is sent and
-    /// the lease is lost. Run such work on a thread that owns the lease: see [`run`](Self::run).
+    /// The runtime's threads send the renewals. If work computes for long without an `.await`, no
+    /// renewal is sent and the lease is lost. Run such work on a thread that owns the lease: see
+    /// [`run`](Self::run).
     #[must_use]
     pub fn auto_renew(self, renewal: impl Into<Renewal>) -> Self {
         self.configure(|settings| settings.auto_renew(renewal))
     }
 
-    /// Keeps the resource locked for this long, even if the lease is released or dropped before. So a job runs once per
-    /// interval on one of several machines, although their clocks differ.
+    /// Keeps the resource locked for this long, even if the lease is released or dropped before. So
+    /// a job runs once per interval on one of several machines, although their clocks differ.
     ///
-    /// If [`Lease::release`] returns `Ok`, a majority of the nodes keeps the span. [`run`](Self::run) only logs a
-    /// release that is not confirmed, because the work is done. [`ConfigBuilder::hold_at_least`] has the limits.
+    /// If [`Lease::release`] returns `Ok`, a majority of the nodes keeps the span.
+    /// [`run`](Self::run) only logs a release that is not confirmed, because the work is done.
+    /// [`ConfigBuilder::hold_at_least`] has the limits.
     ///
     /// ```
     /// # use redlock_driver::{Lock, Runtime};
@@ -123,8 +129,9 @@ impl<R: Runtime> Lock<R> {
         self.configure(|settings| settings.hold_at_least(span))
     }
 
-    /// Takes a fencing token with each lease: a number that is larger than those of earlier holders. The resource that
-    /// the lease protects remembers the largest token that it has seen, and refuses smaller ones.
+    /// Takes a fencing token with each lease: a number that is larger than those of earlier
+    /// holders. The resource that the lease protects remembers the largest token that it has seen,
+    /// and refuses smaller ones.
     ///
     /// ```
     /// # use redlock_driver::{Lock, Runtime};
@@ -135,8 +142,8 @@ impl<R: Runtime> Lock<R> {
     /// # }
     /// ```
     ///
-    /// Each node has a counter at `key`, which stays when the lease is released. Tokens increase only while the counters
-    /// exist, so every node must persist its counter and never evict it.
+    /// Each node has a counter at `key`, which stays when the lease is released. Tokens increase
+    /// only while the counters exist, so every node must persist its counter and never evict it.
     ///
     /// On one node the tokens count from 1. On several, and with
     /// [`fencing_by_clock`](ConfigBuilder::fencing_by_clock), they follow the clock and have 16
@@ -150,12 +157,13 @@ impl<R: Runtime> Lock<R> {
         self.rebuild_spec()
     }
 
-    /// Takes a fencing token from a counter that other resources use too. On one node it is the same as
-    /// [`fencing`](Self::fencing).
+    /// Takes a fencing token from a counter that other resources use too. On one node it is the
+    /// same as [`fencing`](Self::fencing).
     ///
-    /// On several nodes, acquires of other resources cannot make this one fail. It takes one or two round trips, within
-    /// one operation timeout. Tokens of one resource grow from holder to holder, even if some use `fencing`. Leases on
-    /// different resources that are acquired at the same time may get equal tokens.
+    /// On several nodes, acquires of other resources cannot make this one fail. It takes one or two
+    /// round trips, within one operation timeout. Tokens of one resource grow from holder to
+    /// holder, even if some use `fencing`. Leases on different resources that are acquired at the
+    /// same time may get equal tokens.
     ///
     /// On several nodes it does not work through a transport of your own.
     #[must_use]
@@ -166,8 +174,8 @@ impl<R: Runtime> Lock<R> {
     }
 
     /// Stores this text, the host, the process id and the time with each lease, for
-    /// [`Manager::holder`](crate::Manager::holder). The text has at most 256 bytes and no control characters, and may be
-    /// empty. Each client that can read the key can read it.
+    /// [`Manager::holder`](crate::Manager::holder). The text has at most 256 bytes and no control
+    /// characters, and may be empty. Each client that can read the key can read it.
     #[must_use]
     pub fn label(mut self, label: impl Into<Arc<str>>) -> Self {
         self.label = Some(label.into());
@@ -225,18 +233,20 @@ impl<R: Runtime> Lock<R> {
     /// # }
     /// ```
     ///
-    /// Callers of one manager take turns for a resource, first in, first out. Only the first of them asks the nodes. Each
-    /// `retry_delay` spent behind other callers uses up one attempt. With one attempt left, the caller stops waiting and
-    /// asks the nodes. Between managers there is a line that works alike.
+    /// Callers of one manager take turns for a resource, first in, first out. Only the first of
+    /// them asks the nodes. Each `retry_delay` spent behind other callers uses up one attempt. With
+    /// one attempt left, the caller stops waiting and asks the nodes. Between managers there is a
+    /// line that works alike.
     ///
-    /// It takes at most `attempts * operation_timeout + (attempts - 1) * 1.5 * retry_delay`, plus a tenth of the operation
-    /// timeout: 2.15 s by default. Behind other callers of its manager it can take one `retry_delay` more.
+    /// It takes at most `attempts * operation_timeout + (attempts - 1) * 1.5 * retry_delay`, plus a
+    /// tenth of the operation timeout: 2.15 s by default. Behind other callers of its manager it
+    /// can take one `retry_delay` more.
     ///
-    /// If several nodes refuse the last attempt although no client has a majority, it is repeated after random pauses.
-    /// That takes up to six operation timeouts more. While sentinels replace the primary, and with
-    /// `replicas` until those have copied the new one, the attempts begin again. They do so for up
-    /// to 30 seconds after the first of these series has failed, and for half of `hold_at_least` at
-    /// most.
+    /// If several nodes refuse the last attempt although no client has a majority, it is repeated
+    /// after random pauses. That takes up to six operation timeouts more. While sentinels replace
+    /// the primary, and with `replicas` until those have copied the new one, the attempts begin
+    /// again. They do so for up to 30 seconds after the first of these series has failed, and for
+    /// half of `hold_at_least` at most.
     ///
     /// # Cancel safety
     /// The future may be dropped at any point. Keys that it has set are deleted in the background.
@@ -247,8 +257,9 @@ impl<R: Runtime> Lock<R> {
     /// # Errors
     /// - [`Error::NotAcquired`], with the reason and the outcome on each node.
     /// - [`Error::Config`] and [`Error::FencingUnsupported`] for settings that cannot work.
-    /// - [`Error::Closed`] if the manager is closed, also while the caller waits behind others of the manager. A
-    ///   caller that has begun to ask the nodes gets `NotAcquired` with the reason `Cancelled` instead.
+    /// - [`Error::Closed`] if the manager is closed, also while the caller waits behind others of
+    ///   the manager. A caller that has begun to ask the nodes gets `NotAcquired` with the reason
+    ///   `Cancelled` instead.
     /// - [`Error::NoRuntime`] if no async runtime runs here, or it shuts down.
     /// - [`Error::NoRandomness`] if the operating system has no random bytes for the token.
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {
@@ -280,9 +291,10 @@ impl<R: Runtime> Lock<R> {
     /// # }
     /// ```
     ///
-    /// On independent nodes the attempt can fail although no other caller gets the lease: if several ask at the same
-    /// moment, each may win only a minority. If one of them must get it, allow several attempts with
-    /// [`acquire`](Self::acquire), or some time with [`acquire_within`](Self::acquire_within).
+    /// On independent nodes the attempt can fail although no other caller gets the lease: if
+    /// several ask at the same moment, each may win only a minority. If one of them must get it,
+    /// allow several attempts with [`acquire`](Self::acquire), or some time with
+    /// [`acquire_within`](Self::acquire_within).
     ///
     /// # Cancel safety
     /// As for [`acquire`](Self::acquire).
@@ -301,18 +313,19 @@ impl<R: Runtime> Lock<R> {
         self.cooperative(call).await
     }
 
-    /// Acquires a lease with as many attempts as fit into this time, whatever the failures: nodes that are down may
-    /// come back. The first attempt gets its whole operation timeout, even with zero. The
-    /// configured number of attempts does not count. Callers of one manager take turns as for
-    /// [`acquire`](Self::acquire).
+    /// Acquires a lease with as many attempts as fit into this time, whatever the failures: nodes
+    /// that are down may come back. The first attempt gets its whole operation timeout, even with
+    /// zero. The configured number of attempts does not count. Callers of one manager take turns as
+    /// for [`acquire`](Self::acquire).
     ///
     /// # Cancel safety
     /// As for [`acquire`](Self::acquire).
     ///
     /// # Errors
     /// As for [`acquire`](Self::acquire). The reason is
-    /// [`WaitedInVain`](redlock_core::NotAcquiredReason::WaitedInVain), with the last obstacle. A node that has no time
-    /// to reply to the last attempt does not count as unreachable. Behind a key that is seen to have no expiry, it is
+    /// [`WaitedInVain`](redlock_core::NotAcquiredReason::WaitedInVain), with the last obstacle. A
+    /// node that has no time to reply to the last attempt does not count as unreachable. Behind a
+    /// key that is seen to have no expiry, it is
     /// [`NeverExpires`](redlock_core::NotAcquiredReason::NeverExpires).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Lease<R>, Error> {
         let call = pin!(async {
@@ -326,8 +339,9 @@ impl<R: Runtime> Lock<R> {
         self.cooperative(call).await
     }
 
-    /// Takes over a lease that was [handed over](Lease::hand_over), with one attempt. The new lease has the settings of
-    /// this lock, a new token, and a new fencing token as from [`shared_fencing`](Self::shared_fencing).
+    /// Takes over a lease that was [handed over](Lease::hand_over), with one attempt. The new lease
+    /// has the settings of this lock, a new token, and a new fencing token as from
+    /// [`shared_fencing`](Self::shared_fencing).
     ///
     /// ```
     /// # use redlock_driver::{Lock, Runtime};
@@ -337,8 +351,8 @@ impl<R: Runtime> Lock<R> {
     /// # }
     /// ```
     ///
-    /// Two callers with one ticket never both hold the lease. Success within the span shows that no other client has
-    /// acquired the resource in between. A free resource is not acquired.
+    /// Two callers with one ticket never both hold the lease. Success within the span shows that no
+    /// other client has acquired the resource in between. A free resource is not acquired.
     ///
     /// # Cancel safety
     /// A call that is dropped or fails may use up the ticket, and so free the resource.
@@ -348,7 +362,8 @@ impl<R: Runtime> Lock<R> {
     ///   it is for another resource. The reason is
     ///   [`InvalidTicket`](redlock_core::LossReason::InvalidTicket).
     /// - [`Error::NotAcquired`] if too few nodes replied, or they refuse scripts.
-    /// - [`Error::Config`] for several resources, `hold_at_least`, etcd, or a transport of your own.
+    /// - [`Error::Config`] for several resources, `hold_at_least`, etcd, or a transport of your
+    ///   own.
     /// - The others of [`acquire`](Self::acquire).
     pub async fn take_over(&self, ticket: &Ticket) -> Result<Lease<R>, Error> {
         let call = pin!(async {
@@ -358,7 +373,8 @@ impl<R: Runtime> Lock<R> {
         self.cooperative(call).await
     }
 
-    /// Acquires a lease, runs `work` while it is held, and releases the lease, whatever the work returns.
+    /// Acquires a lease, runs `work` while it is held, and releases the lease, whatever the work
+    /// returns.
     ///
     /// ```
     /// # use redlock_driver::{Lock, Runtime};
@@ -368,12 +384,13 @@ impl<R: Runtime> Lock<R> {
     /// # }
     /// ```
     ///
-    /// If the lease is lost, the work is dropped at an await point. Otherwise the value of the work is returned
-    /// as it is, even if that is an error. A release that reached too few nodes is only logged, because the lease was
-    /// held until the work had ended.
+    /// If the lease is lost, the work is dropped at an await point. Otherwise the value of the work
+    /// is returned as it is, even if that is an error. A release that reached too few nodes is only
+    /// logged, because the lease was held until the work had ended.
     ///
-    /// In a spawned task, write the work as an `async` closure (`async |lease| ..`). A plain closure that returns a
-    /// future needs the type of its parameter (`|_: &Lease| async { .. }`), or the compiler says "not general enough".
+    /// In a spawned task, write the work as an `async` closure (`async |lease| ..`). A plain
+    /// closure that returns a future needs the type of its parameter (`|_: &Lease| async { .. }`),
+    /// or the compiler says "not general enough".
     ///
     /// If `?` does not compile, write `.map_err(Error::from)?`. [`RunError`] says why.
     ///
@@ -402,16 +419,16 @@ impl<R: Runtime> Lock<R> {
     /// ```
     ///
     /// # Errors
-    /// - [`RunError::Lease`], as for [`acquire`](Self::acquire), or with [`Error::LockLost`] if the lease was lost
-    ///   before the work had ended.
-    /// - [`RunError::LostMeanwhile`], with the result of the work, if the release found that the lease was already
-    ///   lost.
+    /// - [`RunError::Lease`], as for [`acquire`](Self::acquire), or with [`Error::LockLost`] if the
+    ///   lease was lost before the work had ended.
+    /// - [`RunError::LostMeanwhile`], with the result of the work, if the release found that the
+    ///   lease was already lost.
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Lease<R>) -> T) -> Result<T, RunError<T>> {
         self.acquire().await?.run_and_release(work).await
     }
 
-    /// Does what [`run`](Self::run) does, but waits for a lease as [`acquire_within`](Self::acquire_within) does.
-    /// `patience` does not limit the work.
+    /// Does what [`run`](Self::run) does, but waits for a lease as
+    /// [`acquire_within`](Self::acquire_within) does. `patience` does not limit the work.
     ///
     /// # Cancel safety
     /// As for [`run`](Self::run).
@@ -460,7 +477,7 @@ impl<R: Runtime> Lock<R> {
             self.acquirer
                 .context()
                 .counters
-                .count_failed_call(error, true)
+                .count_failed_call(error, true);
         };
         acquired.map(Lease::into_use).inspect_err(count)
     }

@@ -11,8 +11,8 @@ use crate::runtime::Runtime;
 use crate::wait::AcquireMode;
 
 impl<R: Runtime> Lock<R> {
-    /// Acquires a lease that the caller does not get yet, so that `hold_at_least` does not apply to it.
-    /// `begun` is when its call began.
+    /// Acquires a lease that the caller does not get yet, so that `hold_at_least` does not apply to
+    /// it. `begun` is when its call began.
     pub(crate) async fn acquire_part(
         &self,
         mode: AcquireMode,

@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Converts into the resources of [`lock_all`](crate::Manager::lock_all) or [`lock_any`](crate::Manager::lock_any).
+/// Converts into the resources of [`lock_all`](crate::Manager::lock_all) or
+/// [`lock_any`](crate::Manager::lock_any).
 ///
 /// | argument | examples |
 /// | --- | --- |
@@ -28,9 +29,9 @@ impl<I: IntoIterator<Item: Into<Arc<str>>>> IntoResources<()> for I {
     }
 }
 
-// An argument must match one implementation only. So these are for references and not for iterators, whose item may be
-// an `as_ref()` that is still to be inferred. And they name their items, because a type of the user may be `AsRef<str>`
-// and match the one above too.
+// An argument must match one implementation only. So these are for references and not for
+// iterators, whose item may be an `as_ref()` that is still to be inferred. And they name their
+// items, because a type of the user may be `AsRef<str>` and match the one above too.
 impl<'a, C: ?Sized> IntoResources<String> for &'a C
 where
     &'a C: IntoIterator<Item = &'a String>,

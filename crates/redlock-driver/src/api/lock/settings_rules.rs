@@ -10,7 +10,8 @@ use crate::redis::cluster::hash_slot;
 use crate::runtime::Runtime;
 
 impl<R: Runtime> Lock<R> {
-    /// Builds the description of this lock's leases, or fails with the first setting that cannot work.
+    /// Builds the description of this lock's leases, or fails with the first setting that cannot
+    /// work.
     pub(super) fn build_spec(&self) -> Result<LeaseSpec, Error> {
         let config = self.builder.clone().build()?;
         if self.resources().is_empty() {
@@ -103,8 +104,8 @@ impl<R: Runtime> Lock<R> {
     }
 }
 
-/// Adds a fencing token that the node makes without a counter. The name of the counter only has to differ from
-/// all resources.
+/// Adds a fencing token that the node makes without a counter. The name of the counter only has to
+/// differ from all resources.
 pub(super) fn always_fenced(
     spec: LeaseSpec,
     acquirer: &Acquirer<impl Runtime>,

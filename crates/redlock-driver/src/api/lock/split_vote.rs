@@ -1,7 +1,7 @@
 //! Tells a split vote from a holder, and asks again after it.
 //!
-//! A refusal does not say which client has the key. If each of several clients has a minority, all are refused, and a job
-//! that each of them tries once runs nowhere.
+//! A refusal does not say which client has the key. If each of several clients has a minority, all
+//! are refused, and a job that each of them tries once runs nowhere.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use crate::lease::Context;
 use crate::runtime::{Runtime, random_seed, timeout};
 use crate::wait::{MOMENT, random_pause};
 
-/// Repeats `attempt` after random pauses while nodes refuse it and no client has a majority. Any other failure is
-/// returned as it is.
+/// Repeats `attempt` after random pauses while nodes refuse it and no client has a majority. Any
+/// other failure is returned as it is.
 pub(crate) async fn settle_split_vote<R: Runtime, T, F: Future<Output = Result<T, Error>>>(
     context: &Arc<Context<R>>,
     spec: &LeaseSpec,
@@ -40,7 +40,8 @@ pub(crate) async fn settle_split_vote<R: Runtime, T, F: Future<Output = Result<T
         let asked = runtime.now();
         match reader.clone().in_task(any_holder).await {
             Ok(None) => {}
-            // While a node is down, the key of a contender that has failed too can look like a part of a majority.
+            // While a node is down, the key of a contender that has failed too can look like a part
+            // of a majority.
             Err(Error::HolderUnknown(_)) if repetition == 0 && failure.quorum.succeeded > 0 => {}
             Ok(Some(_)) | Err(_) => break,
         }
@@ -87,7 +88,8 @@ fn is_quarantined(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Fault(fault) if fault.cause().kind() == CauseKind::Quarantined)
 }
 
-/// Returns the holder of one of the resources of a lease. If it finds none, it fails unless all could be read.
+/// Returns the holder of one of the resources of a lease. If it finds none, it fails unless all
+/// could be read.
 async fn any_holder<R: Runtime>(reader: HolderReader<R>) -> HolderResult {
     let mut reads = FuturesUnordered::new();
     for key in reader.defaults.resources() {
@@ -109,6 +111,7 @@ async fn any_holder<R: Runtime>(reader: HolderReader<R>) -> HolderResult {
     result
 }
 
-/// How often an acquire is repeated after a split vote. If the vote is still split then, the caller is told so.
+/// How often an acquire is repeated after a split vote. If the vote is still split then, the caller
+/// is told so.
 const MAX_REPETITIONS: u32 = 8;
 const MAX_PAUSE: Duration = Duration::from_secs(1);

@@ -1,6 +1,8 @@
 //! Carries out the steps of a [`Settlement`].
 //!
-//! The settlement decides which locks are acquired next, and when all leases are given back to avoid a deadlock. A lock has two numbers: its *part* is its index in the caller's list, and its *rank* is its index in the order of acquisition. The settlement knows only ranks.
+//! The settlement decides which locks are acquired next, and when all leases are given back to
+//! avoid a deadlock. A lock has two numbers: its *part* is its index in the caller's list, and its
+//! *rank* is its index in the order of acquisition. The settlement knows only ranks.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -21,9 +23,11 @@ use crate::api::lock::Lock;
 use crate::runtime::{Runtime, random_seed, timeout};
 use crate::wait::AcquireMode;
 
-/// Acquires the leases of all locks, of which there must be at least one. An acquire that starts when no time is left to wait uses the mode `without_time`.
+/// Acquires the leases of all locks, of which there must be at least one. An acquire that starts
+/// when no time is left to wait uses the mode `without_time`.
 ///
-/// The state of this future is nothing but leases and futures of acquires. So dropping it releases everything.
+/// The state of this future is nothing but leases and futures of acquires. So dropping it releases
+/// everything.
 pub(super) async fn acquire_all<R: Runtime>(
     locks: &[Lock<R>],
     max_wait: Duration,
@@ -32,7 +36,8 @@ pub(super) async fn acquire_all<R: Runtime>(
     let mut call = AcquireAll::new(locks, max_wait, without_time)?;
     let mut acquires = FuturesUnordered::new();
     let mut limit = pin!(timeout::sleep_in_task(call.clock, call.limit()));
-    // Set if a part was acquired after the deadline. The acquires of the others must not take another whole timeout then.
+    // Set if a part was acquired after the deadline. The acquires of the others must not take
+    // another whole timeout then.
     let mut is_late = false;
 
     let mut step = call.start(max_wait);
@@ -127,7 +132,9 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
         debug_assert!(!locks.is_empty(), "`Locks::check` refuses an empty list");
         let first = &locks[0];
 
-        // The result does not depend on this order, but all clients should have the same one, as far as they use the same names. Then the client that gets the first key mostly gets the others too.
+        // The result does not depend on this order, but all clients should have the same one, as
+        // far as they use the same names. Then the client that gets the first key mostly gets the
+        // others too.
         let mut order: Vec<usize> = (0..locks.len()).collect();
         order.sort_by_key(|part| locks[*part].sort_key());
 
@@ -160,7 +167,8 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
         self.deadline.saturating_add(timeout.unwrap_or_default())
     }
 
-    /// Returns the first step. If a resource is known to be in use, a caller that may wait acquires the locks one after the other.
+    /// Returns the first step. If a resource is known to be in use, a caller that may wait acquires
+    /// the locks one after the other.
     fn start(&mut self, max_wait: Duration) -> SettlementStep {
         let is_contended = |lock: &Lock<R>| lock.is_contended(lock.runtime().now());
 
@@ -248,12 +256,12 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
     }
 }
 
-/// The most acquires at a time. It is far below the number of commands that a connection takes, so other leases keep
-/// their room.
+/// The most acquires at a time. It is far below the number of commands that a connection takes, so
+/// other leases keep their room.
 const MAX_ACQUIRES: usize = 512;
 
-/// Makes a settlement that holds some leases for a `retry_delay` while others are missing, and never longer than a tenth
-/// of the shortest ttl, so that enough of it is left.
+/// Makes a settlement that holds some leases for a `retry_delay` while others are missing, and
+/// never longer than a tenth of the shortest ttl, so that enough of it is left.
 fn settlement<R: Runtime>(
     locks: &[Lock<R>],
     order: &[usize],
@@ -273,8 +281,8 @@ fn settlement<R: Runtime>(
     // The settlement lengthens this time by up to a half, which gives a tenth of the ttl.
     let max_hold = shortest_ttl / 15;
 
-    // All clients agree on the order only if the resources alone decide it, and not the names of the nodes or which
-    // resources share a lock.
+    // All clients agree on the order only if the resources alone decide it, and not the names of
+    // the nodes or which resources share a lock.
     let has_common_order = order
         .iter()
         .flat_map(|part| locks[*part].resources())
@@ -284,7 +292,8 @@ fn settlement<R: Runtime>(
         .growing(max_hold, has_common_order)
 }
 
-/// Returns all leases if they are valid at the same time. Otherwise drops one that is not, and returns its number.
+/// Returns all leases if they are valid at the same time. Otherwise drops one that is not, and
+/// returns its number.
 fn hold_together<R: Runtime>(leases: &mut Vec<Option<Lease<R>>>) -> Result<Leases<R>, usize> {
     let held = Leases::new(leases.drain(..).flatten().collect());
 
@@ -298,7 +307,8 @@ fn hold_together<R: Runtime>(leases: &mut Vec<Option<Lease<R>>>) -> Result<Lease
     }
 }
 
-/// The error for a lease that has ended before the others were acquired, or has come too late to acquire them.
+/// The error for a lease that has ended before the others were acquired, or has come too late to
+/// acquire them.
 fn expired<R: Runtime>(lock: &Lock<R>) -> Error {
     let names = lock.nodes();
     let report = |(name, index): (&_, _)| NodeReport {

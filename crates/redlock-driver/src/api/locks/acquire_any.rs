@@ -1,6 +1,8 @@
 //! Acquires a lease on one of several resources.
 //!
-//! A caller that does not wait tries each resource once. With a few resources, a caller that waits joins the waiting *line* of each. With many, it takes part in a *search*: the callers of a manager that want the same resources form a *pool*, which tells them which one to try next.
+//! A caller that does not wait tries each resource once. With a few resources, a caller that waits
+//! joins the waiting *line* of each. With many, it takes part in a *search*: the callers of a
+//! manager that want the same resources form a *pool*, which tells them which one to try next.
 
 use std::future::{pending, poll_fn};
 use std::hash::BuildHasher as _;
@@ -64,13 +66,15 @@ impl<R: Runtime> Choice<'_, R> {
         })
     }
 
-    /// Makes one attempt after the other, so that it never has a resource that it does not need. A caller that waits
-    /// spends half of its time on that at most, and skips resources for which others wait.
+    /// Makes one attempt after the other, so that it never has a resource that it does not need. A
+    /// caller that waits spends half of its time on that at most, and skips resources for which
+    /// others wait.
     async fn try_each(&self, locks: Vec<&Lock<R>>) -> Result<FirstPass<R>, Error> {
         let max_wait = self.max_wait();
         let will_wait = !max_wait.is_zero();
 
-        // If clients split the votes of the nodes, none gets the resource. `Attempts` settles that, which is needless if the caller waits afterwards, or has many other resources.
+        // If clients split the votes of the nodes, none gets the resource. `Attempts` settles that,
+        // which is needless if the caller waits afterwards, or has many other resources.
         let mode = match self.mode {
             AcquireMode::Attempts if !will_wait && locks.len() <= MAX_LINES => self.mode,
             _ => AcquireMode::Once,
@@ -99,16 +103,18 @@ impl<R: Runtime> Choice<'_, R> {
         Ok(FirstPass::Failed(failures))
     }
 
-    /// Acquires one of a few resources. It waits in the line of each, in order with all other callers, and keeps the
-    /// first lease. Waiting in all lines would acquire each resource that is free, so it first tries them one by one.
+    /// Acquires one of a few resources. It waits in the line of each, in order with all other
+    /// callers, and keeps the first lease. Waiting in all lines would acquire each resource that is
+    /// free, so it first tries them one by one.
     async fn wait_for_each(&self) -> Result<Lease<R>, Error> {
         let first_failure = match self.try_each(self.shuffled()).await? {
             FirstPass::Acquired(lease) => return Ok(lease),
             FirstPass::Failed(failures) => failures.reported,
         };
 
-        // If each caller waited in the line of each resource, the cost would be callers times resources. So only the
-        // callers at the front do, and the others search when their time is nearly over.
+        // If each caller waited in the line of each resource, the cost would be callers times
+        // resources. So only the callers at the front do, and the others search when their time is
+        // nearly over.
         let member = self.join();
         let timeout = timeout::sleep_in_task(self.runtime, self.last_attempt_at());
         let has_timed_out = matches!(
@@ -141,8 +147,8 @@ impl<R: Runtime> Choice<'_, R> {
             Err(failures.into_error())
         };
 
-        // If the first attempts have used up the caller's time, these acquires could overrun it, so `limit` ends them.
-        // Otherwise they end in time by themselves.
+        // If the first attempts have used up the caller's time, these acquires could overrun it, so
+        // `limit` ends them. Otherwise they end in time by themselves.
         match first_failure {
             Some(failure) if self.elapsed() > self.max_wait() => {
                 match select(pin!(self.limit()), pin!(first_lease)).await {
@@ -156,15 +162,16 @@ impl<R: Runtime> Choice<'_, R> {
 
     /// Acquires one of many resources, in a search that the callers of the manager share.
     ///
-    /// After its deadline, the caller fails once the pool has a failure to report and its own attempts have ended. After the later [`limit`](Self::limit), it does not wait for them.
+    /// After its deadline, the caller fails once the pool has a failure to report and its own
+    /// attempts have ended. After the later [`limit`](Self::limit), it does not wait for them.
     async fn search(&self, member: PoolMember<'_>) -> Result<Lease<R>, Error> {
         let mut attempts = FuturesUnordered::new();
         let deadline = self.begun.saturating_add(self.max_wait());
         let mut deadline = pin!(maybe_done(timeout::sleep_in_task(self.runtime, deadline)));
         let mut limit = pin!(maybe_done(self.limit()));
 
-        // While a search watches its resources, it seldom asks the nodes. So it makes one more attempt before this
-        // caller's deadline, and the error is up to date.
+        // While a search watches its resources, it seldom asks the nodes. So it makes one more
+        // attempt before this caller's deadline, and the error is up to date.
         let timer = timeout::sleep_in_task(self.runtime, self.last_attempt_at());
         let mut request_last_attempt = pin!(timer.map(|_| member.try_one_more()).fuse());
 
@@ -280,7 +287,8 @@ impl<R: Runtime> Choice<'_, R> {
     }
 }
 
-/// Returns how many attempts of one caller may run at a time. The more have failed, the less likely it is that several of them win a lease.
+/// Returns how many attempts of one caller may run at a time. The more have failed, the less likely
+/// it is that several of them win a lease.
 const fn max_concurrent_attempts(failed: usize, is_past_deadline: bool) -> usize {
     if is_past_deadline && failed > 1 {
         usize::MAX
@@ -303,7 +311,8 @@ fn waited_in_vain(mut failure: NotAcquired) -> NotAcquired {
     failure
 }
 
-/// The failure to report if no resource was acquired: the first that is not because another client has the resource.
+/// The failure to report if no resource was acquired: the first that is not because another client
+/// has the resource.
 #[derive(Default)]
 struct Failures {
     reported: Option<NotAcquired>,

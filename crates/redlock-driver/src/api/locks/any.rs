@@ -15,20 +15,23 @@ use crate::api::lock::failover_retry::across_failover;
 use crate::runtime::{Runtime, cooperative, random_seed};
 use crate::wait::{AcquireMode, PoolKey};
 
-/// Acquires a lease on one of several resources, whichever is free. [`Lease::resource`] says which. Cheap to clone.
+/// Acquires a lease on one of several resources, whichever is free. [`Lease::resource`] says which.
+/// Cheap to clone.
 ///
-/// Use it to limit how many tasks do something at the same time: with three resources, three tasks. Each lease is an
-/// ordinary one, so this is as safe on several nodes as on one, and an ordinary [`Lock`] on one of the resources
-/// excludes it.
+/// Use it to limit how many tasks do something at the same time: with three resources, three tasks.
+/// Each lease is an ordinary one, so this is as safe on several nodes as on one, and an ordinary
+/// [`Lock`] on one of the resources excludes it.
 ///
-/// With up to eight resources, a caller waits in line for each. With more, the waiting callers of a manager share one
-/// search, so that a thousand of them cost the nodes about what one does. They are served in order, and chance decides
-/// between managers. A waiting caller may acquire more than one resource, and releases the others at once.
+/// With up to eight resources, a caller waits in line for each. With more, the waiting callers of a
+/// manager share one search, so that a thousand of them cost the nodes about what one does. They
+/// are served in order, and chance decides between managers. A waiting caller may acquire more than
+/// one resource, and releases the others at once.
 ///
-/// A caller first tries the resources one after the other. If slow nodes leave an attempt undecided, a free resource is
-/// tried up to one `operation_timeout` later.
+/// A caller first tries the resources one after the other. If slow nodes leave an attempt
+/// undecided, a free resource is tried up to one `operation_timeout` later.
 ///
-/// The settings start as those of the manager. Invalid settings are reported by the acquire, before anything is sent.
+/// The settings start as those of the manager. Invalid settings are reported by the acquire, before
+/// anything is sent.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -93,15 +96,16 @@ impl<R: Runtime> AnyLock<R> {
         self.configure(|settings| settings.auto_renew(renewal))
     }
 
-    /// Keeps the resource that the caller gets locked for this long, as [`Lock::hold_at_least`] does.
+    /// Keeps the resource that the caller gets locked for this long, as [`Lock::hold_at_least`]
+    /// does.
     #[must_use]
     pub fn hold_at_least(self, span: Duration) -> Self {
         self.configure(|settings| settings.hold_at_least(span))
     }
 
-    /// Takes a fencing token with each lease, as [`Lock::fencing`] does. All resources share the counter at `key`. An
-    /// ordinary lock on one of them must use the same counter. The key must not be one of the resources, and on a
-    /// cluster it must be in the slot of each.
+    /// Takes a fencing token with each lease, as [`Lock::fencing`] does. All resources share the
+    /// counter at `key`. An ordinary lock on one of them must use the same counter. The key must
+    /// not be one of the resources, and on a cluster it must be in the slot of each.
     ///
     /// On several nodes, prefer [`shared_fencing`](Self::shared_fencing).
     #[must_use]
@@ -110,15 +114,16 @@ impl<R: Runtime> AnyLock<R> {
         self.map(|lock| lock.fencing(Arc::clone(&key)))
     }
 
-    /// Does what [`fencing`](Self::fencing) does, but acquires of the other resources cannot make this one fail. See
-    /// [`Lock::shared_fencing`].
+    /// Does what [`fencing`](Self::fencing) does, but acquires of the other resources cannot make
+    /// this one fail. See [`Lock::shared_fencing`].
     #[must_use]
     pub fn shared_fencing(self, key: impl Into<Arc<str>>) -> Self {
         let key = key.into();
         self.map(|lock| lock.shared_fencing(Arc::clone(&key)))
     }
 
-    /// Stores this text, the host, the process id and the time with each lease. See [`Lock::label`].
+    /// Stores this text, the host, the process id and the time with each lease. See
+    /// [`Lock::label`].
     #[must_use]
     pub fn label(self, label: impl Into<Arc<str>>) -> Self {
         let label = label.into();
@@ -147,8 +152,8 @@ impl<R: Runtime> AnyLock<R> {
 
 /// Acquiring leases.
 impl<R: Runtime> AnyLock<R> {
-    /// Acquires a lease on one of the resources. If all are taken, it waits for the first that is released, for about
-    /// as long as the configured attempts of one lock take.
+    /// Acquires a lease on one of the resources. If all are taken, it waits for the first that is
+    /// released, for about as long as the configured attempts of one lock take.
     ///
     /// # Cancel safety
     /// As for [`Lock::acquire`].
@@ -176,11 +181,11 @@ impl<R: Runtime> AnyLock<R> {
         self.counted(self.acquire_in(AcquireMode::Once).await)
     }
 
-    /// Acquires a lease on one of the resources. If all are taken, it waits this long for the first that is released.
-    /// With zero it makes one attempt for each.
+    /// Acquires a lease on one of the resources. If all are taken, it waits this long for the first
+    /// that is released. With zero it makes one attempt for each.
     ///
-    /// If the time is too short to try each resource, it goes on for one operation timeout at most. The error is then
-    /// about those that it has tried.
+    /// If the time is too short to try each resource, it goes on for one operation timeout at most.
+    /// The error is then about those that it has tried.
     ///
     /// # Cancel safety
     /// As for [`Lock::acquire`].
@@ -191,7 +196,8 @@ impl<R: Runtime> AnyLock<R> {
         self.counted(self.acquire_in(AcquireMode::Within(patience)).await)
     }
 
-    /// Acquires a lease on one of the resources, runs `work` while it is held, and releases it, as [`Lock::run`] does.
+    /// Acquires a lease on one of the resources, runs `work` while it is held, and releases it, as
+    /// [`Lock::run`] does.
     ///
     /// # Cancel safety
     /// As for [`Lock::run`].
@@ -202,8 +208,8 @@ impl<R: Runtime> AnyLock<R> {
         self.acquire().await?.run_and_release(work).await
     }
 
-    /// Does what [`run`](Self::run) does, but waits for a lease as [`acquire_within`](Self::acquire_within) does.
-    /// `patience` does not limit the work.
+    /// Does what [`run`](Self::run) does, but waits for a lease as
+    /// [`acquire_within`](Self::acquire_within) does. `patience` does not limit the work.
     ///
     /// # Cancel safety
     /// As for [`run`](Self::run).

@@ -17,8 +17,8 @@ use crate::runtime::{Runtime, cooperative};
 
 /// The leases of several locks, held together. They count as held while each of them is.
 ///
-/// `leases[0]` is the lease of the first lock. Iterate over `&leases` to look at each of them, or over `leases` to keep
-/// or release them one by one.
+/// `leases[0]` is the lease of the first lock. Iterate over `&leases` to look at each of them, or
+/// over `leases` to keep or release them one by one.
 ///
 /// Dropping it releases all leases in the background, as for a single [`Lease`].
 #[must_use = "leases that are dropped are released at once"]
@@ -38,15 +38,15 @@ impl<R: Runtime> Leases<R> {
         self.valid_for() > Duration::ZERO
     }
 
-    /// How long all leases are still held if none is renewed; zero if one is lost. Reads the clock and needs no
-    /// network.
+    /// How long all leases are still held if none is renewed; zero if one is lost. Reads the clock
+    /// and needs no network.
     #[must_use]
     pub fn valid_for(&self) -> Duration {
         parts::valid_for(self)
     }
 
-    /// Fails if one of the leases is lost. Call `leases.check()?` between the steps of work that computes. Reads the
-    /// clock and needs no network.
+    /// Fails if one of the leases is lost. Call `leases.check()?` between the steps of work that
+    /// computes. Reads the clock and needs no network.
     ///
     /// # Errors
     /// A [`PartError`] with [`Error::LockLost`], for the first lease that is lost.
@@ -56,8 +56,9 @@ impl<R: Runtime> Leases<R> {
         parts::check(self)
     }
 
-    /// Returns a future that resolves when the first of the leases is lost, with a [`PartError`] that names it and
-    /// contains [`Error::LockLost`]. It never resolves if the leases are released first. It does not keep them alive.
+    /// Returns a future that resolves when the first of the leases is lost, with a [`PartError`]
+    /// that names it and contains [`Error::LockLost`]. It never resolves if the leases are released
+    /// first. It does not keep them alive.
     ///
     /// The others stay held. Drop or release them soon.
     ///
@@ -79,14 +80,16 @@ impl<R: Runtime> Leases<R> {
         })
     }
 
-    /// Runs `work` while all leases are held. If one is lost, the work is dropped at an await point.
+    /// Runs `work` while all leases are held. If one is lost, the work is dropped at an await
+    /// point.
     ///
     /// # Cancel safety
     /// Dropping the future drops the work. The leases stay as they are. Threads and tasks that the
     /// work has spawned go on, so they must own the leases: see [`Lock::run`](crate::Lock::run).
     ///
     /// # Errors
-    /// A [`PartError`] with [`Error::LockLost`] if a lease was lost before the work had ended, or at the same moment.
+    /// A [`PartError`] with [`Error::LockLost`] if a lease was lost before the work had ended, or
+    /// at the same moment.
     ///
     /// [`Error::LockLost`]: redlock_core::Error::LockLost
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, PartError> {
@@ -110,22 +113,22 @@ impl<R: Runtime> Leases<R> {
     /// As for [`Lease::extend`].
     ///
     /// # Errors
-    /// The worst error of [`Lease::extend`] and its part: a loss before all others. Nothing is sent if the ttl is out
-    /// of bounds for one of the leases.
+    /// The worst error of [`Lease::extend`] and its part: a loss before all others. Nothing is sent
+    /// if the ttl is out of bounds for one of the leases.
     pub async fn extend(&self, ttl: Duration) -> Result<(), PartError> {
         let call = parts::extend(self.iter().collect(), ttl);
         cooperative(pin!(call)).await
     }
 
-    /// Releases all leases, and returns when the result of each is certain. From the first poll on, none of them is
-    /// held.
+    /// Releases all leases, and returns when the result of each is certain. From the first poll on,
+    /// none of them is held.
     ///
     /// # Cancel safety
     /// Dropping the future releases the leases too, even before the first poll.
     ///
     /// # Errors
-    /// The worst error of [`Lease::release`] and its part: a loss before all others. The other leases are released all
-    /// the same.
+    /// The worst error of [`Lease::release`] and its part: a loss before all others. The other
+    /// leases are released all the same.
     pub async fn release(self) -> Result<(), PartError> {
         parts::release(self.parts).await
     }

@@ -24,23 +24,27 @@ use crate::wait::AcquireMode;
 
 /// Acquires the leases of several locks: all of them, or none. Cheap to clone.
 ///
-/// The locks may belong to different managers, and each keeps its own settings: ttl, renewal, fencing. They are called
-/// *parts*, and are numbered from 0 in the given order.
+/// The locks may belong to different managers, and each keeps its own settings: ttl, renewal,
+/// fencing. They are called *parts*, and are numbered from 0 in the given order.
 ///
-/// Callers may name the same locks in any order without a deadlock. Free locks take one round trip. Under contention,
-/// all callers take them in the order of their names. A caller that has some of them waits for the next at most one and
-/// a half `retry_delay`. Then it releases what it has, and waits for that lock while it holds nothing. If that
-/// happens again and again, it waits longer, up to a tenth of the shortest ttl. If the next lock never becomes free within
-/// that time, the acquire fails.
+/// Callers may name the same locks in any order without a deadlock. Free locks take one round trip.
+/// Under contention, all callers take them in the order of their names. A caller that has some of
+/// them waits for the next at most one and a half `retry_delay`. Then it releases what it has, and
+/// waits for that lock while it holds nothing. If that happens again and again, it waits longer, up
+/// to a tenth of the shortest ttl. If the next lock never becomes free within that time, the
+/// acquire fails.
 ///
-/// Locks with the same resource are taken in the order of the addresses of their nodes. Spell these alike in all programs, or
-/// callers hold each other up for seconds.
+/// Locks with the same resource are taken in the order of the addresses of their nodes. Spell these
+/// alike in all programs, or callers hold each other up for seconds.
 ///
 /// ```
 /// # use std::time::Duration;
 /// # use redlock_driver::{Error, Locks, Manager, Runtime};
 /// # async fn example<R: Runtime>(payments: Manager<R>, warehouse: Manager<R>) -> Result<(), Error> {
-/// let both = Locks::new([payments.lock("order:7"), warehouse.lock("order:7").shared_fencing("orders:fence")]);
+/// let both = Locks::new([
+///     payments.lock("order:7"),
+///     warehouse.lock("order:7").shared_fencing("orders:fence"),
+/// ]);
 /// let leases = both.acquire_within(Duration::from_secs(5)).await?;
 /// let fencing_token = leases[1].fencing_token();
 /// leases.run(async { /* work that is dropped if one of the leases is lost */ }).await?;
@@ -53,27 +57,29 @@ pub struct Locks<R> {
 }
 
 impl<R: Runtime> Locks<R> {
-    /// Combines these locks. Nothing is sent yet. Locks that cannot be combined are reported by the acquire.
+    /// Combines these locks. Nothing is sent yet. Locks that cannot be combined are reported by the
+    /// acquire.
     pub fn new(locks: impl IntoIterator<Item = Lock<R>>) -> Self {
         Self {
             parts: locks.into_iter().collect(),
         }
     }
 
-    /// Acquires all leases. It waits for about as long as the most patient lock would alone, with its configured
-    /// attempts.
+    /// Acquires all leases. It waits for about as long as the most patient lock would alone, with
+    /// its configured attempts.
     ///
     /// # Cancel safety
-    /// The future may be dropped at any point. Leases that it has acquired are released in the background.
+    /// The future may be dropped at any point. Leases that it has acquired are released in the
+    /// background.
     ///
     /// # Errors
-    /// A [`PartError`], which names the lock and has the error of its [`acquire`](Lock::acquire). No lease is held
-    /// then. Nothing was sent if it contains
-    /// - [`Error::Config`] or [`Error::FencingUnsupported`]: there is no lock, or one has settings that cannot work.
-    ///   The fencing key of one lock must not be a resource of another lock of the same manager. That cannot be
-    ///   checked between two managers of the same servers.
-    /// - [`Error::AlreadyHeld`]: the same resource of one manager is given twice, so the second lock would wait for the
-    ///   first.
+    /// A [`PartError`], which names the lock and has the error of its [`acquire`](Lock::acquire).
+    /// No lease is held then. Nothing was sent if it contains
+    /// - [`Error::Config`] or [`Error::FencingUnsupported`]: there is no lock, or one has settings
+    ///   that cannot work. The fencing key of one lock must not be a resource of another lock of
+    ///   the same manager. That cannot be checked between two managers of the same servers.
+    /// - [`Error::AlreadyHeld`]: the same resource of one manager is given twice, so the second lock
+    ///   would wait for the first.
     ///
     /// [`Error::AlreadyHeld`]: redlock_core::Error::AlreadyHeld
     /// [`Error::Config`]: redlock_core::Error::Config
@@ -96,8 +102,8 @@ impl<R: Runtime> Locks<R> {
 
     /// Acquires all leases with one attempt for each.
     ///
-    /// If several callers ask at the same moment, each may get only some of the leases, and then all of them fail. If
-    /// one of them must get all, use [`acquire_within`](Self::acquire_within).
+    /// If several callers ask at the same moment, each may get only some of the leases, and then
+    /// all of them fail. If one of them must get all, use [`acquire_within`](Self::acquire_within).
     ///
     /// # Cancel safety
     /// As for [`acquire`](Self::acquire).
@@ -138,7 +144,8 @@ impl<R: Runtime> Locks<R> {
         }
     }
 
-    /// Checks the locks, acquires all of them, and counts the wait at the manager of the first. A part that has no time left to wait is acquired in the mode `without_time`.
+    /// Checks the locks, acquires all of them, and counts the wait at the manager of the first. A
+    /// part that has no time left to wait is acquired in the mode `without_time`.
     async fn acquire_in(
         &self,
         max_wait: Duration,
@@ -158,10 +165,11 @@ impl<R: Runtime> Locks<R> {
         cooperative(call).await
     }
 
-    /// Acquires all leases, runs `work` while they are held, and releases them, whatever the work returns.
+    /// Acquires all leases, runs `work` while they are held, and releases them, whatever the work
+    /// returns.
     ///
-    /// If one of the leases is lost, the work is dropped at an await point. A release that reached too few nodes is
-    /// only logged, because the leases were held until the work had ended.
+    /// If one of the leases is lost, the work is dropped at an await point. A release that reached
+    /// too few nodes is only logged, because the leases were held until the work had ended.
     ///
     /// In a spawned task, write the work as an `async` closure (`async |leases| ..`).
     ///
@@ -170,10 +178,10 @@ impl<R: Runtime> Locks<R> {
     /// tasks that the work has spawned go on, so they must own the leases: see [`Lock::run`].
     ///
     /// # Errors
-    /// - [`LocksRunError::Lease`], as for [`acquire`](Self::acquire), or with [`Error::LockLost`] if a lease was lost
-    ///   before the work had ended.
-    /// - [`LocksRunError::LostMeanwhile`], with the result of the work, if the release found that a lease was already
-    ///   lost.
+    /// - [`LocksRunError::Lease`], as for [`acquire`](Self::acquire), or with [`Error::LockLost`]
+    ///   if a lease was lost before the work had ended.
+    /// - [`LocksRunError::LostMeanwhile`], with the result of the work, if the release found that a
+    ///   lease was already lost.
     ///
     /// [`Error::LockLost`]: redlock_core::Error::LockLost
     pub async fn run<T>(
@@ -183,8 +191,8 @@ impl<R: Runtime> Locks<R> {
         self.acquire().await?.run_and_release(work).await
     }
 
-    /// Does what [`run`](Self::run) does, but waits for the leases as [`acquire_within`](Self::acquire_within) does.
-    /// `patience` does not limit the work.
+    /// Does what [`run`](Self::run) does, but waits for the leases as
+    /// [`acquire_within`](Self::acquire_within) does. `patience` does not limit the work.
     ///
     /// # Cancel safety
     /// As for [`run`](Self::run).
@@ -228,8 +236,8 @@ impl<R: Runtime> Locks<R> {
             let refused = |error| PartError::new(part, lock.resource(), error);
             lock.config().map_err(refused)?;
 
-            // If a fencing counter had the key of a resource, that resource would stay locked, because a counter never
-            // expires.
+            // If a fencing counter had the key of a resource, that resource would stay locked,
+            // because a counter never expires.
             if let Some(key) = lock.counter()
                 && first_parts.contains_key(&(manager(lock), key))
             {
@@ -302,7 +310,8 @@ impl From<PartError> for Error {
 
 /// Why [`Locks::run`](crate::Locks::run) has no plain result. Converts into an [`Error`] with `?`.
 ///
-/// If `?` into another error does not compile, write `.map_err(PartError::from)?`. [`RunError`](crate::RunError) says why.
+/// If `?` into another error does not compile, write `.map_err(PartError::from)?`.
+/// [`RunError`](crate::RunError) says why.
 #[derive(Clone, PartialEq, ThisError)]
 #[non_exhaustive]
 pub enum LocksRunError<T> {
@@ -310,8 +319,8 @@ pub enum LocksRunError<T> {
     /// ended, as for [`RunError::Lease`](crate::RunError::Lease).
     #[error(transparent)]
     Lease(#[from] PartError),
-    /// The work has finished, but the release found that a lease was lost before. Another client may have held it
-    /// meanwhile.
+    /// The work has finished, but the release found that a lease was lost before. Another client
+    /// may have held it meanwhile.
     #[error("the work has finished, but {lost}")]
     LostMeanwhile {
         /// Which lease was lost, and why.

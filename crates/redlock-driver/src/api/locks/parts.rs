@@ -1,6 +1,7 @@
 //! The rules for leases that are held together. [`Leases`](super::Leases) documents them.
 //!
-//! They are functions because `redlock-blocking` keeps each lease in a type of its own. Not part of the API.
+//! They are functions because `redlock-blocking` keeps each lease in a type of its own. Not part of
+//! the API.
 
 use std::time::Duration;
 
@@ -81,8 +82,8 @@ pub(super) fn first_end<'a, R: Runtime>(
         .enumerate()
         .min_by_key(|(_, left)| *left)?;
 
-    // Each manager has a clock of its own, so they are read one after the other. Without this, a part could end
-    // before the last one is read, and still count.
+    // Each manager has a clock of its own, so they are read one after the other. Without this, a
+    // part could end before the last one is read, and still count.
     let elapsed = clock.now().saturating_since(begun);
     Some((part, left.saturating_sub(elapsed)))
 }

@@ -12,7 +12,8 @@ use crate::node::Node;
 use crate::request::OpenRelease;
 use crate::runtime::{Runtime, timeout};
 
-/// Waits for `settled`, or until no release of these managers has been confirmed for `limit`. Only Redis nodes report that.
+/// Waits for `settled`, or until no release of these managers has been confirmed for `limit`. Only
+/// Redis nodes report that.
 pub(crate) async fn while_confirmed<R: Runtime>(
     runtime: &R,
     contexts: &[Arc<Context<R>>],
@@ -36,7 +37,8 @@ pub(crate) async fn while_confirmed<R: Runtime>(
         let has_progress = new_counts.has_progress_since(&counts);
         counts = new_counts;
 
-        // During a failover the deletes wait for the new primary, which is named later than one `limit`.
+        // During a failover the deletes wait for the new primary, which is named later than one
+        // `limit`.
         let awaits_primary = now >= end
             && now.saturating_since(begun) < MAX_FAILOVER
             && all_nodes(contexts).any(|node| node.had_failover(limit));
@@ -77,8 +79,8 @@ pub(super) fn all_nodes<R>(contexts: &[Arc<Context<R>>]) -> impl Iterator<Item =
     contexts.iter().flat_map(|context| context.nodes.iter())
 }
 
-/// Counts the leases without a handle whose release no majority has confirmed. The other leases are counted when their
-/// `release` fails.
+/// Counts the leases without a handle whose release no majority has confirmed. The other leases are
+/// counted when their `release` fails.
 pub(crate) fn count_unreleased(nodes: &[Node]) -> usize {
     let mut unconfirmed = BTreeMap::<_, usize>::new();
     for node in nodes {
@@ -103,5 +105,6 @@ fn open_at(node: &Node) -> Vec<OpenRelease> {
     open
 }
 
-/// Sentinels name the new primary after about a second. If their leader fails, the others get 5 s more.
+/// Sentinels name the new primary after about a second. If their leader fails, the others get 5 s
+/// more.
 const MAX_FAILOVER: Duration = Duration::from_secs(15);

@@ -13,8 +13,8 @@ use crate::runtime::Runtime;
 
 #[doc(hidden)]
 impl<R: Runtime> Manager<R> {
-    /// Puts `mark` into bytes 4 to 7 of all tokens. Call it before the first acquire. The first eight bytes only name the
-    /// manager, so as many bytes as before are random for each lease.
+    /// Puts `mark` into bytes 4 to 7 of all tokens. Call it before the first acquire. The first
+    /// eight bytes only name the manager, so as many bytes as before are random for each lease.
     ///
     /// # Errors
     /// [`Error::NoRandomness`].
@@ -58,8 +58,9 @@ impl<R: Runtime> Manager<R> {
             .failure()
     }
 
-    /// Returns the replies of each node to `GET` and `PTTL`, within the operation timeout. It uses the connections of the
-    /// leases, so a program that waits needs no further one. All nodes must be Redis servers.
+    /// Returns the replies of each node to `GET` and `PTTL`, within the operation timeout. It uses
+    /// the connections of the leases, so a program that waits needs no further one. All nodes must
+    /// be Redis servers.
     pub async fn read_key(&self, key: &str) -> Vec<(Result<Reply, Cause>, Result<Reply, Cause>)> {
         let key = Arc::<str>::from(key);
         let deadline = self.now().saturating_add(self.config().operation_timeout());

@@ -12,7 +12,8 @@ use crate::request::NodeState;
 use crate::runtime::Runtime;
 
 impl<R: Runtime> Manager<R> {
-    /// Returns the state of each node, as the last requests have shown it. Does no I/O, and does not wait.
+    /// Returns the state of each node, as the last requests have shown it. Does no I/O, and does
+    /// not wait.
     ///
     /// An idle manager does not test its nodes, so their states are old. A health check calls
     /// [`probe`](Self::probe) instead.
@@ -56,8 +57,8 @@ impl<R: Runtime> Manager<R> {
         })
     }
 
-    /// Asks each node whether it would grant and release a lease, and then returns [`health`](Self::health). Takes at most one
-    /// operation timeout.
+    /// Asks each node whether it would grant and release a lease, and then returns
+    /// [`health`](Self::health). Takes at most one operation timeout.
     ///
     /// ```
     /// # use redlock_driver::{Manager, Runtime};
@@ -66,24 +67,25 @@ impl<R: Runtime> Manager<R> {
     /// }
     /// ```
     ///
-    /// `resource` is any name that the user may lock. It is not locked: each node gets a `GET` of it, a `SET` of a longer
-    /// name that expires after a millisecond, and a script that sets and deletes that name. If the user has no permission for
-    /// the longer name, the script uses `resource`, in one atomic step. They use the connections of the leases, and do not count in
+    /// `resource` is any name that the user may lock. It is not locked: each node gets a `GET` of
+    /// it, a `SET` of a longer name that expires after a millisecond, and a script that sets and
+    /// deletes that name. If the user has no permission for the longer name, the script uses
+    /// `resource`, in one atomic step. They use the connections of the leases, and do not count in
     /// [`stats`](Self::stats).
     ///
     /// A node is down unless these writes succeed, also if the user may not lock `resource`. If the
     /// reply to the script comes after the timeout, only later reports have its result.
     ///
-    /// On a Redis Cluster it asks the shard of `resource`, and the shards that are down. On etcd it only reads, and each error
-    /// counts as down.
+    /// On a Redis Cluster it asks the shard of `resource`, and the shards that are down. On etcd it
+    /// only reads, and each error counts as down.
     ///
     /// # Cancel safety
     /// The future may be dropped at any point.
     ///
     /// # Errors
     /// A failure of a node is no error, and shows in its state.
-    /// - [`Error::Config`] for an empty resource, and for a [`Transport`](crate::Transport) of your own. Probe that with
-    ///   `try_acquire` on a resource of its own.
+    /// - [`Error::Config`] for an empty resource, and for a [`Transport`](crate::Transport) of your
+    ///   own. Probe that with `try_acquire` on a resource of its own.
     /// - [`Error::NoRuntime`] if no async runtime runs here.
     pub async fn probe(&self, resource: impl Into<Arc<str>>) -> Result<Health, Error> {
         let probe = async |reader: HolderReader<R>| {
@@ -103,10 +105,11 @@ pub struct Health {
 }
 
 impl Health {
-    /// Returns whether a majority of the nodes is not down, and so grants leases. A node that is unused counts, because the
-    /// next request tries it.
+    /// Returns whether a majority of the nodes is not down, and so grants leases. A node that is
+    /// unused counts, because the next request tries it.
     ///
-    /// False if the manager is closed, and in a forked child of the process that has used it. All nodes are unused then.
+    /// False if the manager is closed, and in a forked child of the process that has used it. All
+    /// nodes are unused then.
     #[must_use]
     pub fn is_usable(&self) -> bool {
         let down = self
@@ -179,16 +182,18 @@ impl NodeHealth {
         &self.state
     }
 
-    /// Returns the primary that the sentinels have named last, as `host:port`. `None` before they have named one, and for
-    /// a node without sentinels.
+    /// Returns the primary that the sentinels have named last, as `host:port`. `None` before they
+    /// have named one, and for a node without sentinels.
     #[must_use]
     pub fn primary(&self) -> Option<&str> {
         self.primary.as_deref()
     }
 
-    /// Returns which sentinels of the node cannot be asked, and why. `None` if all can, and for a node without sentinels.
+    /// Returns which sentinels of the node cannot be asked, and why. `None` if all can, and for a
+    /// node without sentinels.
     ///
-    /// The node goes on granting leases. But if such a sentinel leads a planned failover, there can be two holders.
+    /// The node goes on granting leases. But if such a sentinel leads a planned failover, there can
+    /// be two holders.
     #[must_use]
     pub const fn missing_sentinels(&self) -> Option<&Cause> {
         self.missing_sentinels.as_ref()

@@ -22,10 +22,11 @@ use crate::node::{IntoNode, Node};
 use crate::runtime::{OnDrop, Runtime, fork, lock};
 use crate::wait::Lines;
 
-/// A set of nodes and the settings for their leases. Cheap to clone; all clones share the connections.
+/// A set of nodes and the settings for their leases. Cheap to clone; all clones share the
+/// connections.
 ///
-/// Making one does no I/O and needs no runtime. Connections are opened when they are first needed. A node that is down
-/// only loses its vote.
+/// Making one does no I/O and needs no runtime. Connections are opened when they are first needed.
+/// A node that is down only loses its vote.
 pub struct Manager<R> {
     inner: Arc<ManagerInner<R>>,
 }
@@ -40,8 +41,8 @@ struct ManagerInner<R> {
 }
 
 impl<R: Runtime + Default> Manager<R> {
-    /// Makes a manager for one logical Redis: a server, a Sentinel deployment or a Cluster. [`Address`](crate::Address)
-    /// lists their URLs.
+    /// Makes a manager for one logical Redis: a server, a Sentinel deployment or a Cluster.
+    /// [`Address`](crate::Address) lists their URLs.
     ///
     /// A lease is as available and as durable as that Redis.
     ///
@@ -53,13 +54,14 @@ impl<R: Runtime + Default> Manager<R> {
         Self::single_on(R::default(), node, config)
     }
 
-    /// Makes a manager for independent primaries, of which a majority must grant each lease (the Redlock algorithm).
-    /// Their number must be odd, and at least three. Leases survive the loss of a minority.
+    /// Makes a manager for independent primaries, of which a majority must grant each lease (the
+    /// Redlock algorithm). Their number must be odd, and at least three. Leases survive the loss of
+    /// a minority.
     ///
     /// # Errors
     /// - [`ConfigError::NodeCount`] for fewer than three nodes or an even number.
-    /// - [`ConfigError::DuplicateNode`] for an address that is given twice. This does no I/O, so only
-    ///   [`verify`](Self::verify) finds one server under two names.
+    /// - [`ConfigError::DuplicateNode`] for an address that is given twice. This does no I/O, so
+    ///   only [`verify`](Self::verify) finds one server under two names.
     /// - Those of [`single`](Self::single).
     pub fn redlock<N: IntoNode<R>>(
         nodes: impl IntoIterator<Item = N>,
@@ -137,11 +139,11 @@ impl<R: Runtime> Manager<R> {
         })
     }
 
-    /// Makes a lock for `resource`, which is the key in Redis. Nothing is sent yet. An invalid name is reported by the
-    /// acquire.
+    /// Makes a lock for `resource`, which is the key in Redis. Nothing is sent yet. An invalid name
+    /// is reported by the acquire.
     ///
-    /// A name is a `&str`, a `String` or an `Arc<str>`. For a `&String`, write `name.as_str()`. The same holds for
-    /// fencing keys and labels.
+    /// A name is a `&str`, a `String` or an `Arc<str>`. For a `&String`, write `name.as_str()`. The
+    /// same holds for fencing keys and labels.
     ///
     /// ```
     /// # fn example<R: redlock_driver::Runtime>(manager: redlock_driver::Manager<R>, name: String, id: u32) {
@@ -149,7 +151,8 @@ impl<R: Runtime> Manager<R> {
     /// let order = manager.lock(format!("orders:{id}"));
     /// # }
     /// ```
-    // With any bound that accepts `&String` too, the compiler cannot infer the type of `lock(name.as_ref())`.
+    // With any bound that accepts `&String` too, the compiler cannot infer the type of
+    // `lock(name.as_ref())`.
     pub fn lock(&self, resource: impl Into<Arc<str>>) -> Lock<R> {
         Lock::new(
             Arc::clone(&self.inner.acquirer),
@@ -158,7 +161,8 @@ impl<R: Runtime> Manager<R> {
         )
     }
 
-    /// Makes a lock for all of these resources together: one lease, and one step at each node. Nothing is sent yet.
+    /// Makes a lock for all of these resources together: one lease, and one step at each node.
+    /// Nothing is sent yet.
     ///
     /// ```
     /// # use redlock_driver::{Manager, Runtime};
@@ -169,15 +173,18 @@ impl<R: Runtime> Manager<R> {
     /// # }
     /// ```
     ///
-    /// The lease excludes all others that have one of these resources, also those of [`lock`](Self::lock). If one resource is
-    /// taken, none is held while the caller waits. So callers never wait for each other in a circle, whatever order they name
-    /// the resources in. A resource that is given twice counts once.
+    /// The lease excludes all others that have one of these resources, also those of
+    /// [`lock`](Self::lock). If one resource is taken, none is held while the caller waits. So
+    /// callers never wait for each other in a circle, whatever order they name the resources in. A
+    /// resource that is given twice counts once.
     ///
     /// Fencing tokens are in order only if they come from the same counter. So use
-    /// [`shared_fencing`](Lock::shared_fencing) with one counter for all locks that have any of these resources.
+    /// [`shared_fencing`](Lock::shared_fencing) with one counter for all locks that have any of
+    /// these resources.
     ///
-    /// It takes 128 resources at most, and on a Redis Cluster their names must share a `{tag}`. For more, or for resources
-    /// of several managers or slots, hold their locks together with [`Locks`](crate::Locks).
+    /// It takes 128 resources at most, and on a Redis Cluster their names must share a `{tag}`. For
+    /// more, or for resources of several managers or slots, hold their locks together with
+    /// [`Locks`](crate::Locks).
     pub fn lock_all<M>(&self, resources: impl IntoResources<M>) -> Lock<R> {
         let resources = IntoResources::into_resources(resources);
         Lock::for_all(
@@ -205,8 +212,8 @@ impl<R: Runtime> Manager<R> {
         )
     }
 
-    /// Reads who holds `resource`, with one `GET` at each node. Returns `None` if no value has a majority. Takes at most
-    /// one operation timeout.
+    /// Reads who holds `resource`, with one `GET` at each node. Returns `None` if no value has a
+    /// majority. Takes at most one operation timeout.
     ///
     /// ```
     /// # use redlock_driver::{Error, Manager, Runtime};
@@ -218,12 +225,12 @@ impl<R: Runtime> Manager<R> {
     /// # }
     /// ```
     ///
-    /// The result is old when it arrives, and may name a process that has crashed. Use it for messages and routing. Only
-    /// a lease permits work on the resource. After [`hand_over`](crate::Lease::hand_over) it names the giver, until the lease
-    /// is taken over.
+    /// The result is old when it arrives, and may name a process that has crashed. Use it for
+    /// messages and routing. Only a lease permits work on the resource. After
+    /// [`hand_over`](crate::Lease::hand_over) it names the giver, until the lease is taken over.
     ///
-    /// Call it only for the keys of locks. It reads the whole value, and one of more than 4 MiB can end the connection,
-    /// which fails the commands that are under way on it.
+    /// Call it only for the keys of locks. It reads the whole value, and one of more than 4 MiB can
+    /// end the connection, which fails the commands that are under way on it.
     ///
     /// A node that is known to refuse leases also gets the writes of [`probe`](Self::probe), which
     /// shows when it grants them again.
@@ -238,7 +245,8 @@ impl<R: Runtime> Manager<R> {
             .await
     }
 
-    /// Reports what [`holder`](Self::holder) returns: first the present state, and then each change. Nothing is sent yet.
+    /// Reports what [`holder`](Self::holder) returns: first the present state, and then each
+    /// change. Nothing is sent yet.
     ///
     /// ```
     /// # use redlock_driver::{Manager, Runtime};
@@ -339,11 +347,12 @@ impl<R: Runtime> Manager<R> {
 
     /// Releases all leases, waits until their keys are deleted, and closes the connections.
     ///
-    /// It waits for the reply of each node to each delete, also to those that are sent again because their connection
-    /// broke. It goes on while Redis confirms deletes. It gives up one operation timeout after the last confirmation, and
-    /// after at most one second for leases on a node that is down. While sentinels replace the primary, it waits for the
-    /// new one, for up to 15 seconds and one operation timeout. Keys that are not deleted by then
-    /// expire with their ttl. On Redis, their leases count in [`Stats::not_released`].
+    /// It waits for the reply of each node to each delete, also to those that are sent again
+    /// because their connection broke. It goes on while Redis confirms deletes. It gives up one
+    /// operation timeout after the last confirmation, and after at most one second for leases on a
+    /// node that is down. While sentinels replace the primary, it waits for the new one, for up to
+    /// 15 seconds and one operation timeout. Keys that are not deleted by then expire with their
+    /// ttl. On Redis, their leases count in [`Stats::not_released`].
     ///
     /// Leases that are still held are lost with
     /// [`LossReason::Closed`](redlock_core::LossReason::Closed). Acquires that have begun to ask
@@ -364,12 +373,14 @@ impl<R: Runtime> Manager<R> {
             return;
         }
 
-        // This begins to release the leases. Each future in `idle` resolves when the last lease of one manager has ended.
+        // This begins to release the leases. Each future in `idle` resolves when the last lease of
+        // one manager has ended.
         let mut idle = vec![self.inner.context.leases.close()];
         self.inner.acquirer.close();
 
         let dependents = lock(&self.inner.dependents).clone();
-        // A dependent manager may send through one that was made earlier, so the latest is closed first.
+        // A dependent manager may send through one that was made earlier, so the latest is closed
+        // first.
         let mut contexts: Vec<_> = dependents.iter().rev().filter_map(Weak::upgrade).collect();
         idle.extend(contexts.iter().map(|context| context.leases.close()));
         contexts.push(Arc::clone(&self.inner.context));
@@ -396,7 +407,8 @@ impl<R: Runtime> Manager<R> {
         let (sender, closed) = oneshot::channel();
         let finish = async move {
             let settled = async {
-                // The first poll ends the pause of a node that is down. The end of a claim may wait for that.
+                // The first poll ends the pause of a node that is down. The end of a claim may wait
+                // for that.
                 for node in &nodes {
                     let _ = node.settled().now_or_never();
                 }
@@ -453,7 +465,8 @@ impl<R: Runtime> Manager<R> {
         dependents.push(Arc::downgrade(&manager.inner.context));
         drop(dependents);
 
-        // Read after the push. `close` sets it before it looks for dependents, so one of them sees the other.
+        // Read after the push. `close` sets it before it looks for dependents, so one of them sees
+        // the other.
         if self.inner.context.leases.is_closed() {
             drop(manager.inner.context.leases.close());
             stop(&manager.inner.context);

@@ -1,7 +1,8 @@
-//! Joins the adds that wait together into one script, and gives each caller its part of the reply. No I/O.
+//! Joins the adds that wait together into one script, and gives each caller its part of the reply.
+//! No I/O.
 //!
-//! In a script of 16, an item takes the server 35 % of the instructions of a lone one. To measure the gain,
-//! let [`ScriptCall::is_same`] return false.
+//! In a script of 16, an item takes the server 35 % of the instructions of a lone one. To measure
+//! the gain, let [`ScriptCall::is_same`] return false.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -65,7 +66,8 @@ impl ScriptCall {
 }
 
 impl CallBatch {
-    /// Takes up to `max_calls` of the first calls, as far as they have the same script and `window` has room for them. Calls that were dropped are not sent.
+    /// Takes up to `max_calls` of the first calls, as far as they have the same script and `window`
+    /// has room for them. Calls that were dropped are not sent.
     pub(super) fn take(
         waiting: &mut VecDeque<QueueCall>,
         window: &mut Window,
@@ -168,7 +170,8 @@ impl BatchCaller {
 }
 
 impl<'a> BatchRoom<'a> {
-    /// Reserves room in the window for the script of `first` together with its first item, so that each batch makes progress. Returns `None` if the call has to wait.
+    /// Reserves room in the window for the script of `first` together with its first item, so that
+    /// each batch makes progress. Returns `None` if the call has to wait.
     fn reserve_script(window: &'a mut Window, first: &QueueCall) -> Option<Self> {
         let first_item_bytes = first.items.first().map_or(0, size);
         let bytes = first.script.request.argument_bytes() + first_item_bytes;
@@ -216,8 +219,9 @@ impl<'a> BatchRoom<'a> {
 
 /// Returns how many of all open calls share a script at most.
 ///
-/// With two halves, the server runs one script while the callers of the other prepare their next. If it has a processor of its
-/// own, that gives 32 callers 15 % more adds. To measure it, return `calls.max(8)`.
+/// With two halves, the server runs one script while the callers of the other prepare their next.
+/// If it has a processor of its own, that gives 32 callers 15 % more adds. To measure it, return
+/// `calls.max(8)`.
 pub(super) fn max_calls_per_batch(calls: usize) -> usize {
     calls.div_ceil(2).max(8)
 }

@@ -1,9 +1,11 @@
-//! Lets the calls of a queue wait for room, in order, for as long as the server replies to those in flight.
+//! Lets the calls of a queue wait for room, in order, for as long as the server replies to those in
+//! flight.
 //!
-//! One task for each runtime sends them while there are any. So a caller that is not polled holds up no other, and a call
-//! that waits costs neither a task nor a timer.
+//! One task for each runtime sends them while there are any. So a caller that is not polled holds
+//! up no other, and a call that waits costs neither a task nor a timer.
 //!
-//! A call waits in the *backlog* of its runtime until the [`Window`] of bytes in flight has room. It is then sent in a *batch*: one script for several calls.
+//! A call waits in the *backlog* of its runtime until the [`Window`] of bytes in flight has room.
+//! It is then sent in a *batch*: one script for several calls.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -125,7 +127,8 @@ impl QueueCalls {
         let mut has_yielded = false;
 
         poll_fn(|cx| {
-            // Among several callers, the others run first: they may have more to add. A lone call is sent at once.
+            // Among several callers, the others run first: they may have more to add. A lone call
+            // is sent at once.
             let mut waiting = lock(&backlog.waiting);
             let batch_may_grow = sent.expects_more_calls() && !waiting.calls.is_empty();
             if batch_may_grow && !has_yielded {
@@ -170,7 +173,8 @@ impl QueueCalls {
         .await;
     }
 
-    /// Stores what the task has learned, and removes its backlog. Returns `Pending` if a call has come meanwhile, which has woken the task.
+    /// Stores what the task has learned, and removes its backlog. Returns `Pending` if a call has
+    /// come meanwhile, which has woken the task.
     fn try_end_task(&self, backlog: &Arc<Backlog>, sent: &SentBatches) -> Poll<()> {
         let mut all = lock(&self.0);
         all.link = sent.window.link();
@@ -233,7 +237,8 @@ impl SentBatches {
             Err(cause) if was_slow || cause.kind() == CauseKind::Timeout => {
                 self.window.reset_link();
 
-                // Slow failures, one window after the other, would keep the last call waiting for many timeouts.
+                // Slow failures, one window after the other, would keep the last call waiting for
+                // many timeouts.
                 let has_replied_since = self.last_reply_at.is_some_and(|at| at > ended.sent_at);
                 if !has_replied_since {
                     backlog.fail_late(now, cause);
@@ -247,7 +252,8 @@ impl SentBatches {
         self.ended.push_back(ended);
     }
 
-    /// Delivers the replies of whole batches until `enough` callers are woken, and returns how many are.
+    /// Delivers the replies of whole batches until `enough` callers are woken, and returns how many
+    /// are.
     fn deliver_replies(&mut self, enough: usize) -> usize {
         let mut woken = 0;
         while woken < enough

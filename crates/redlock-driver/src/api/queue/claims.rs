@@ -15,16 +15,19 @@ pub trait ClaimScripts: Send + Sync + 'static {
     /// What a call keeps until its reply.
     type Pending: Send + 'static;
 
-    /// Returns the call for an acquire. `proposal` is the smallest fencing token that it may return.
+    /// Returns the call for an acquire. `proposal` is the smallest fencing token that it may
+    /// return.
     fn claim(&self, token: Token, ttl: Ttl, proposal: u64) -> (ClaimCall, Self::Pending);
 
     /// Returns the call for an extension.
     fn prolong(&self) -> (ClaimCall, Self::Pending);
 
-    /// Returns the call for a release, which is repeated until its reply is final. `None` if the token has no item.
+    /// Returns the call for a release, which is repeated until its reply is final. `None` if the
+    /// token has no item.
     fn end(&self, token: Token) -> Option<(ClaimCall, Self::Pending)>;
 
-    /// Takes back a call that could not be sent, because no runtime runs on this thread. A task asks for it again.
+    /// Takes back a call that could not be sent, because no runtime runs on this thread. A task
+    /// asks for it again.
     fn on_unsent(&self, pending: Self::Pending);
 
     /// Converts the reply to a call into the reply that the lease expects.
@@ -44,8 +47,8 @@ pub struct ClaimCall {
 }
 
 impl ClaimCall {
-    /// Makes a call. The token and the ttl of the command come before `arguments`. An `urgent` call does not wait for the
-    /// test of an idle connection, because the program may be about to end.
+    /// Makes a call. The token and the ttl of the command come before `arguments`. An `urgent` call
+    /// does not wait for the test of an idle connection, because the program may be about to end.
     #[must_use]
     pub fn new(
         script: &'static LuaScript,
@@ -74,7 +77,8 @@ pub(super) struct ClaimSender<S> {
 }
 
 impl<S: ClaimScripts> ClaimSender<S> {
-    /// Returns the script that stands for a command of the lease. `None` if there is nothing to send.
+    /// Returns the script that stands for a command of the lease. `None` if there is nothing to
+    /// send.
     fn call_for(&self, request: &Request) -> Option<(ClaimCall, S::Pending)> {
         match request.role {
             Role::Acquire => {
@@ -147,7 +151,8 @@ impl<S: ClaimScripts> ClaimSink<S> {
 }
 
 impl<S: ClaimScripts> ReplySink for ClaimSink<S> {
-    /// Passes the converted reply to the lease, and returns [`WAKE_FACTOR`] if that has woken a worker, and otherwise 0.
+    /// Passes the converted reply to the lease, and returns [`WAKE_FACTOR`] if that has woken a
+    /// worker, and otherwise 0.
     fn on_reply(
         self: Arc<Self>,
         now: Instant,
@@ -169,6 +174,7 @@ impl<S: ClaimScripts> ReplySink for ClaimSink<S> {
     }
 }
 
-/// A node wakes this many times as many workers at once as callers of leases, so that more of their next calls share a script.
-/// That saves a quarter of the server's time with 32 workers. To measure it, set it to 1.
+/// A node wakes this many times as many workers at once as callers of leases, so that more of their
+/// next calls share a script. That saves a quarter of the server's time with 32 workers. To measure
+/// it, set it to 1.
 const WAKE_FACTOR: usize = 3;

@@ -1,9 +1,10 @@
 //! Decides how many bytes of a queue's calls are in flight. No I/O.
 //!
-//! What is in flight waits in the buffers of the link and of the server, ahead of each renewal that follows. So the window
-//! begins small, and follows what replies show: if the link has carried some bytes in half of the target time, it can carry
-//! twice as many in all of it. The target is a little more than the round trip, which leaves most of the timeout for a link
-//! that becomes slower.
+//! What is in flight waits in the buffers of the link and of the server, ahead of each renewal that
+//! follows. So the window begins small, and follows what replies show: if the link has carried some
+//! bytes in half of the target time, it can carry twice as many in all of it. The target is a
+//! little more than the round trip, which leaves most of the timeout for a link that becomes
+//! slower.
 
 use std::time::Duration;
 
@@ -20,7 +21,8 @@ pub(super) struct Window {
 pub(super) struct LinkEstimate {
     /// How many bytes they take within the target time.
     size: usize,
-    /// How far one item may reach beyond `size`. Without that, a window of one item would never grow to two.
+    /// How far one item may reach beyond `size`. Without that, a window of one item would never
+    /// grow to two.
     limit: usize,
     /// The time of a call that waits behind no other.
     round_trip: Option<Duration>,
@@ -120,7 +122,8 @@ impl LinkEstimate {
         let target = target_time(round_trip, flight.timeout);
 
         if took <= target {
-            // A traffic shaper lets a short burst pass at full speed, so the window doubles at most.
+            // A traffic shaper lets a short burst pass at full speed, so the window doubles at
+            // most.
             let size = extrapolate(carried, took, target).min(2 * carried);
             self.size = self.size.max(size).min(MAX_WINDOW);
 
@@ -132,7 +135,8 @@ impl LinkEstimate {
             self.limit = 0;
         }
 
-        // If the least that can be in flight is late, the cause is a slow disk, replica or client, which a small window does not cure. So its time becomes the round trip.
+        // If the least that can be in flight is late, the cause is a slow disk, replica or client,
+        // which a small window does not cure. So its time becomes the round trip.
         let is_lone_item = flight.ahead == 0 && flight.work == SCRIPT_WORK;
         let is_least = is_lone_item || carried <= initial_window(flight.timeout);
         self.round_trip = Some(if is_least { took } else { round_trip });
@@ -167,7 +171,8 @@ const MIN_WINDOW: usize = 2 * 1_024;
 /// Enough for 1 Gbit/s with a round trip of 30 ms.
 const MAX_WINDOW: usize = 4 * 1_024 * 1_024;
 
-/// Estimates of what is sent besides the arguments: the digest and the keys of a script, and the lengths of an item.
+/// Estimates of what is sent besides the arguments: the digest and the keys of a script, and the
+/// lengths of an item.
 const SCRIPT_BYTES: usize = 256;
 const ITEM_BYTES: usize = 16;
 
@@ -183,7 +188,8 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_millis(500);
 
-    /// Fills the window with one script, on a link with this many bytes a millisecond. Returns its items and its milliseconds.
+    /// Fills the window with one script, on a link with this many bytes a millisecond. Returns its
+    /// items and its milliseconds.
     fn round(window: &mut Window, item: usize, rate: usize, round_trip: usize) -> (usize, usize) {
         let mut flight = window.take(item, TIMEOUT).unwrap();
         let items = 1

@@ -1,7 +1,8 @@
-//! Runs scripts on the server of a manager, for other crates of this workspace. Not part of the public API.
+//! Runs scripts on the server of a manager, for other crates of this workspace. Not part of the
+//! public API.
 //!
-//! The scripts go through a second node with the same address, so that large arguments do not delay leases. On a node
-//! with a connection of the user's, they share that.
+//! The scripts go through a second node with the same address, so that large arguments do not delay
+//! leases. On a node with a connection of the user's, they share that.
 
 mod batch_rules;
 mod calls;
@@ -28,7 +29,8 @@ pub use crate::wait::IdleWaiter;
 use crate::wait::{Trigger, Waiter, wake_line};
 
 impl<R: Runtime> Manager<R> {
-    /// Returns a way to run scripts. `None` if the manager has several nodes, or a node with a `Transport`.
+    /// Returns a way to run scripts. `None` if the manager has several nodes, or a node with a
+    /// `Transport`.
     #[doc(hidden)]
     #[must_use]
     pub fn script_runner(&self) -> Option<ScriptRunner<R>> {
@@ -53,10 +55,11 @@ impl<R: Runtime> Manager<R> {
     }
 }
 
-/// Runs scripts on one Redis server, or one logical Redis, until its manager is closed. Clones share the connection.
+/// Runs scripts on one Redis server, or one logical Redis, until its manager is closed. Clones
+/// share the connection.
 ///
-/// Its futures must be polled within tasks of the runtime, and may be dropped at any point. An error of the server is
-/// a [`Fault`].
+/// Its futures must be polled within tasks of the runtime, and may be dropped at any point. An
+/// error of the server is a [`Fault`].
 #[derive(Clone, Debug)]
 pub struct ScriptRunner<R> {
     parent: Manager<R>,
@@ -73,8 +76,8 @@ impl<R: Runtime> ScriptRunner<R> {
         self.own.runtime()
     }
 
-    /// Makes a manager whose leases are claims of a queue. They end before the connection is closed, and when
-    /// `owner` is closed.
+    /// Makes a manager whose leases are claims of a queue. They end before the connection is
+    /// closed, and when `owner` is closed.
     ///
     /// # Errors
     /// As for [`Manager::single`].
@@ -118,8 +121,8 @@ impl<R: Runtime> ScriptRunner<R> {
         fork::spawn(self.runtime(), task).map_err(|_| Error::NoRuntime)
     }
 
-    /// Runs `future` in a task, and returns its output. Dropping the returned future ends the task. Returns `None` if
-    /// no runtime runs here, if it stops, and in a forked child.
+    /// Runs `future` in a task, and returns its output. Dropping the returned future ends the task.
+    /// Returns `None` if no runtime runs here, if it stops, and in a forked child.
     pub async fn in_task<T: Send + 'static>(
         &self,
         future: impl Future<Output = T> + Send + 'static,
@@ -130,8 +133,9 @@ impl<R: Runtime> ScriptRunner<R> {
         task.await.ok()
     }
 
-    /// Runs a script once, when there is room for it. It has `timeout` from then on, and fails sooner if the calls before it
-    /// have no reply in time. The future may be polled anywhere, and returns `None` as [`in_task`](Self::in_task) does.
+    /// Runs a script once, when there is room for it. It has `timeout` from then on, and fails
+    /// sooner if the calls before it have no reply in time. The future may be polled anywhere, and
+    /// returns `None` as [`in_task`](Self::in_task) does.
     pub async fn call(
         &self,
         script: &'static LuaScript,
@@ -144,10 +148,11 @@ impl<R: Runtime> ScriptRunner<R> {
         Some(reply)
     }
 
-    /// Does the same for a script that takes pairs of an id and a payload before its arguments, and replies with a byte for each.
-    /// Equal calls that wait together share one script.
+    /// Does the same for a script that takes pairs of an id and a payload before its arguments, and
+    /// replies with a byte for each. Equal calls that wait together share one script.
     ///
-    /// Sends as many of the first items as there is room for, and at least one. Returns their number, and their part of the reply.
+    /// Sends as many of the first items as there is room for, and at least one. Returns their
+    /// number, and their part of the reply.
     pub async fn call_with_items(
         &self,
         call: &ScriptCall,
@@ -155,7 +160,8 @@ impl<R: Runtime> ScriptRunner<R> {
     ) -> Option<(usize, Result<Reply, Fault>)> {
         self.own.check_process().ok()?;
 
-        // After `close`, a connection refuses the request. A server in memory has no connection, so this check does.
+        // After `close`, a connection refuses the request. A server in memory has no connection, so
+        // this check does.
         if self.own.is_closed() {
             let closed = Fault::NotExecuted(Cause::new(CauseKind::Closed));
             return Some((items.len(), Err(closed)));
@@ -176,7 +182,8 @@ impl<R: Runtime> ScriptRunner<R> {
         Some((items, reply))
     }
 
-    /// Prepares an idle worker to wait for a change of this key. Closing the manager waits until it has left the line.
+    /// Prepares an idle worker to wait for a change of this key. Closing the manager waits until it
+    /// has left the line.
     #[must_use]
     pub fn idle_waiter(&self, key: &Arc<str>, config: &Config) -> IdleWaiter<R> {
         let (nodes, lines) = (self.parent.nodes(), self.parent.lines());

@@ -22,16 +22,16 @@ impl LuaScript {
         Self(description, kind)
     }
 
-    /// Lets the manager's `replicas` confirm the script. With replicas, it must write whatever it replies, because
-    /// `WAIT` covers only the writes of its own connection.
+    /// Lets the manager's `replicas` confirm the script. With replicas, it must write whatever it
+    /// replies, because `WAIT` covers only the writes of its own connection.
     #[must_use]
     pub const fn replicated(mut self) -> Self {
         self.0.is_replicated = true;
         self
     }
 
-    /// Lets calls that are written together share one run. The script then gets their arguments one after the other, and must
-    /// reply with an array of their replies.
+    /// Lets calls that are written together share one run. The script then gets their arguments one
+    /// after the other, and must reply with an array of their replies.
     #[must_use]
     pub const fn joinable(mut self) -> Self {
         self.0.is_joinable = true;

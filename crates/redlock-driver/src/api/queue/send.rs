@@ -18,7 +18,8 @@ pub(super) struct EndedBatch {
     pub(super) reply: Result<Reply, Fault>,
 }
 
-/// Sends a batch. It goes on if its callers go away, because its bytes are on the link until the reply.
+/// Sends a batch. It goes on if its callers go away, because its bytes are on the link until the
+/// reply.
 pub(super) async fn send_batch(
     mut batch: CallBatch,
     runtime: &impl Runtime,
@@ -78,7 +79,8 @@ async fn send_request(
     }
 }
 
-/// Returns whether the node has not sent a request for a transient reason: its deadline also counts time in which the process did not run, and claims may have filled its room.
+/// Returns whether the node has not sent a request for a transient reason: its deadline also counts
+/// time in which the process did not run, and claims may have filled its room.
 fn may_retry(result: &Result<Reply, Fault>) -> bool {
     let Err(Fault::NotExecuted(cause)) = result else {
         return false;
@@ -89,7 +91,9 @@ fn may_retry(result: &Result<Reply, Fault>) -> bool {
 
 /// A timeout that one stall of the runtime cannot use up.
 ///
-/// A program that begins 100,000 calls at once is busy with that for longer than a timeout, while the task of the node does not run. So the limit is waited for in four steps, and a step whose timer fires late uses up half of the limit at most.
+/// A program that begins 100,000 calls at once is busy with that for longer than a timeout, while
+/// the task of the node does not run. So the limit is waited for in four steps, and a step whose
+/// timer fires late uses up half of the limit at most.
 struct SteppedTimeout {
     limit: Duration,
     left: Duration,

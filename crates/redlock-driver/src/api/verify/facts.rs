@@ -14,13 +14,14 @@ use crate::redis::codec::{InfoFields, RUN_ID, UPTIME};
 pub struct NodeFacts {
     /// The name of the node.
     pub name: Arc<str>,
-    /// The facts that its server reports, or why there are none. `Ok(None)` if the node is not a Redis server, but in
-    /// memory or behind a user's transport.
+    /// The facts that its server reports, or why there are none. `Ok(None)` if the node is not a
+    /// Redis server, but in memory or behind a user's transport.
     pub server: Result<Option<ServerFacts>, Cause>,
-    /// What a user's transport has found: see [`Transport::check`](crate::Transport::check). For a node with
-    /// sentinels, which of them cannot be asked. `Ok` for other nodes.
+    /// What a user's transport has found: see [`Transport::check`](crate::Transport::check). For a
+    /// node with sentinels, which of them cannot be asked. `Ok` for other nodes.
     pub check: Result<(), Cause>,
-    /// The shortest time after which the node deletes a key: see [`Transport::min_ttl`](crate::Transport::min_ttl).
+    /// The shortest time after which the node deletes a key: see
+    /// [`Transport::min_ttl`](crate::Transport::min_ttl).
     pub min_ttl: Duration,
     /// The primaries of a cluster that have replied. `server` has the worst of their facts.
     pub(super) shards: Vec<(Arc<str>, ServerFacts)>,
@@ -53,7 +54,8 @@ impl NodeFacts {
         check: Result<(), Cause>,
         min_ttl: Duration,
     ) -> Self {
-        // The only server of a node has the name of the node. The shards of a cluster have their own.
+        // The only server of a node has the name of the node. The shards of a cluster have their
+        // own.
         let mut shards = Vec::new();
         for (server, facts) in servers.iter().flatten() {
             if *server != name
@@ -105,8 +107,8 @@ impl NodeFacts {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ServerFacts {
-    /// Identifies this run of this server. It changes with each restart. Empty if the server does not report it, as
-    /// Dragonfly and Kvrocks do not.
+    /// Identifies this run of this server. It changes with each restart. Empty if the server does
+    /// not report it, as Dragonfly and Kvrocks do not.
     pub run_id: String,
     /// The server's kind and version, such as `redis 7.0.15` or `valkey 9.1.2`.
     pub version: String,
@@ -114,16 +116,18 @@ pub struct ServerFacts {
     pub role: Role,
     /// How many replicas are connected to it.
     pub replicas: u64,
-    /// Whether the server accepts writes while it replicates another one, as KeyDB does with `active-replica yes`.
+    /// Whether the server accepts writes while it replicates another one, as KeyDB does with
+    /// `active-replica yes`.
     pub active_replication: bool,
     /// How long the server has been running, in whole seconds.
     pub uptime: Duration,
     /// Whether the server keeps an append-only file.
     pub appendonly: bool,
-    /// When the append-only file is flushed to disk (`always`, `everysec`, `no`); `None` if the server does not report
-    /// it.
+    /// When the append-only file is flushed to disk (`always`, `everysec`, `no`); `None` if the
+    /// server does not report it.
     pub appendfsync: Option<String>,
-    /// Whether the server does not flush that file while a child process saves (`no-appendfsync-on-rewrite`).
+    /// Whether the server does not flush that file while a child process saves
+    /// (`no-appendfsync-on-rewrite`).
     pub no_appendfsync_on_rewrite: bool,
     /// Whether the server takes snapshots automatically; `None` if it does not report that.
     pub snapshots: Option<bool>,
@@ -135,8 +139,9 @@ pub struct ServerFacts {
     pub cluster: BTreeSet<String>,
     /// Whether the server has only a part of the keys, as one shard of a Redis Cluster.
     pub shard: bool,
-    /// The wall clock of the server at the moment when the clock of our runtime was zero, as the time since 1970. Only
-    /// the difference between two nodes has a meaning. Zero if the server does not report its clock.
+    /// The wall clock of the server at the moment when the clock of our runtime was zero, as the
+    /// time since 1970. Only the difference between two nodes has a meaning. Zero if the server
+    /// does not report its clock.
     pub clock: Duration,
     /// How long the server took to report its clock. `clock` may be wrong by up to half of that.
     pub round_trip: Duration,
@@ -215,7 +220,8 @@ impl ServerFacts {
         !self.missing.contains(&field)
     }
 
-    /// Combines two shards behind one connection. The worse value counts, because a lease may be on either shard.
+    /// Combines two shards behind one connection. The worse value counts, because a lease may be on
+    /// either shard.
     pub(super) fn or_worse(mut self, other: Self) -> Self {
         if other.role == Role::Replica {
             self.role = Role::Replica;
@@ -262,8 +268,9 @@ fn version(info: InfoFields<'_>) -> String {
 /// Returns the addresses of the replicas that are not in sync, from lines such as
 /// `slave0:ip=10.0.0.7,port=6379,state=online,offset=4711,lag=0`.
 ///
-/// A replica reports its offset once a second, and `lag` counts the seconds since then. After a full copy it is `online`, but
-/// gets writes only from its next report on. That shows here only if it has not reported before.
+/// A replica reports its offset once a second, and `lag` counts the seconds since then. After a
+/// full copy it is `online`, but gets writes only from its next report on. That shows here only if
+/// it has not reported before.
 fn replicas_behind(info: InfoFields<'_>) -> Vec<String> {
     let behind = |line: &str| {
         let field = |name| {

@@ -40,9 +40,10 @@ pub enum Severity {
 
 /// The kinds of problems and risks. New kinds come last, because the order is a part of the API.
 ///
-/// `Replica`, `ActiveReplication`, `SameServer`, `SharedKeys`, `Shard`, `SameCluster` and `RestartGuardUnsupported` are errors.
-/// `MayEvict` is one if the server has a memory limit. `Unreachable` and `NoLease` are errors unless the cause is
-/// transient and a majority works, or only extending fails and renewal is off. All others are warnings.
+/// `Replica`, `ActiveReplication`, `SameServer`, `SharedKeys`, `Shard`, `SameCluster` and
+/// `RestartGuardUnsupported` are errors. `MayEvict` is one if the server has a memory limit.
+/// `Unreachable` and `NoLease` are errors unless the cause is transient and a majority works, or
+/// only extending fails and renewal is off. All others are warnings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FindingKind {
@@ -74,7 +75,8 @@ pub enum FindingKind {
         /// Whether the server takes snapshots.
         snapshots: bool,
     },
-    /// The server loses the latest locks in a crash or power cut, because it replies before its log is on disk.
+    /// The server loses the latest locks in a crash or power cut, because it replies before its log
+    /// is on disk.
     ForgetsOnCrash {
         /// Its `appendfsync`.
         appendfsync: String,
@@ -86,7 +88,8 @@ pub enum FindingKind {
         /// The difference that is allowed.
         allowed: Duration,
     },
-    /// The server was started less than a ttl ago. If it has lost its keys, it may grant a lock that is still held.
+    /// The server was started less than a ttl ago. If it has lost its keys, it may grant a lock
+    /// that is still held.
     Young {
         /// How long the server has been running.
         uptime: Duration,
@@ -107,12 +110,14 @@ pub enum FindingKind {
     },
     /// The key of the trial lease was already taken here, because another node had just granted it.
     SharedKeys,
-    /// The node and another server replicate each other, and both accept writes. So each can grant the same lock.
+    /// The node and another server replicate each other, and both accept writes. So each can grant
+    /// the same lock.
     ActiveReplication,
-    /// The node is one shard of a Redis Cluster. It refuses locks whose keys belong to another shard.
+    /// The node is one shard of a Redis Cluster. It refuses locks whose keys belong to another
+    /// shard.
     Shard,
-    /// The server loses the latest locks in a crash or power cut while it saves, because it does not flush its log
-    /// during that time.
+    /// The server loses the latest locks in a crash or power cut while it saves, because it does
+    /// not flush its log during that time.
     ForgetsWhileSaving,
     /// The server does not report whether it loses locks when it restarts.
     MayForget,
@@ -129,34 +134,37 @@ pub enum FindingKind {
         /// The problem.
         cause: Cause,
     },
-    /// The node keeps keys for longer than the ttl. After a crash of its holder, a resource stays locked until then.
+    /// The node keeps keys for longer than the ttl. After a crash of its holder, a resource stays
+    /// locked until then.
     ShortTtl {
         /// The ttl of the manager's leases.
         ttl: Duration,
         /// The shortest time after which the node deletes a key.
         min_ttl: Duration,
     },
-    /// The server has more replicas than must confirm a lease. If another one is promoted, there can be two holders.
-    /// See [`ConfigBuilder::replicas`](redlock_core::ConfigBuilder::replicas).
+    /// The server has more replicas than must confirm a lease. If another one is promoted, there
+    /// can be two holders. See [`ConfigBuilder::replicas`](redlock_core::ConfigBuilder::replicas).
     ForgetsOnFailover {
         /// How many replicas the server has.
         replicas: u64,
         /// How many must confirm.
         confirming: u32,
     },
-    /// The server is moving slots of a cluster to or from another one. If either fails over before that ends, Redis
-    /// forgets the move: there can be two holders, and a fencing counter can begin again.
+    /// The server is moving slots of a cluster to or from another one. If either fails over before
+    /// that ends, Redis forgets the move: there can be two holders, and a fencing counter can begin
+    /// again.
     OpenSlots {
         /// The slots that it is migrating or importing.
         slots: Vec<u16>,
     },
-    /// This client cannot ask a sentinel, so calls wait for all replicas. Or it lacks a permission to ask these. With both, a
-    /// planned failover can give two holders.
+    /// This client cannot ask a sentinel, so calls wait for all replicas. Or it lacks a permission
+    /// to ask these. With both, a planned failover can give two holders.
     MissesFailovers {
         /// Which sentinel or permission it is.
         cause: Cause,
     },
-    /// Connecting takes longer than the operation timeout. So the first attempt of a new manager fails.
+    /// Connecting takes longer than the operation timeout. So the first attempt of a new manager
+    /// fails.
     #[non_exhaustive]
     SlowConnection {
         /// How long it has taken.
@@ -164,15 +172,15 @@ pub enum FindingKind {
         /// The steps that were slow, with their times, as a text for people.
         steps: String,
     },
-    /// Replicas of the server wait for a full copy, or lag. Sentinels promote such a replica too, which then grants held leases
-    /// and fencing tokens again.
+    /// Replicas of the server wait for a full copy, or lag. Sentinels promote such a replica too,
+    /// which then grants held leases and fencing tokens again.
     #[non_exhaustive]
     ReplicaNotInSync {
         /// Their addresses, as the server reports them.
         replicas: Vec<String>,
     },
-    /// The server waits so long before it copies its data to a replica, that leases which replicas must confirm are lost after
-    /// a failover or a restart.
+    /// The server waits so long before it copies its data to a replica, that leases which replicas
+    /// must confirm are lost after a failover or a restart.
     #[non_exhaustive]
     SlowCopy {
         /// Its `repl-diskless-sync-delay`.
@@ -180,7 +188,8 @@ pub enum FindingKind {
         /// The ttl of the manager's leases.
         ttl: Duration,
     },
-    /// Sentinels or a cluster take so long to notice a crash of the primary, that held leases can be lost before the failover.
+    /// Sentinels or a cluster take so long to notice a crash of the primary, that held leases can
+    /// be lost before the failover.
     #[non_exhaustive]
     SlowDetection {
         /// `down-after-milliseconds`, or one and a half times `cluster-node-timeout`.
@@ -191,7 +200,8 @@ pub enum FindingKind {
 }
 
 impl FindingKind {
-    /// The name of this kind, in lower case and with hyphens, such as `same-server`. Programs can rely on it.
+    /// The name of this kind, in lower case and with hyphens, such as `same-server`. Programs can
+    /// rely on it.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {

@@ -1,6 +1,8 @@
-//! Checks whether a set of nodes is suitable for leases: asks the servers, and turns their replies into findings.
+//! Checks whether a set of nodes is suitable for leases: asks the servers, and turns their replies
+//! into findings.
 //!
-//! Besides reading the settings of each server, it acquires, extends and releases a *trial lease* on a random key there.
+//! Besides reading the settings of each server, it acquires, extends and releases a *trial lease*
+//! on a random key there.
 
 mod facts;
 mod finding;
@@ -43,7 +45,8 @@ pub struct TopologyReport {
 }
 
 impl TopologyReport {
-    /// `tried` has the result of the trial lease at each node, which had a fencing token if `fencing` is true.
+    /// `tried` has the result of the trial lease at each node, which had a fencing token if
+    /// `fencing` is true.
     pub(crate) fn new(
         nodes: Vec<NodeFacts>,
         tried: &[Tried],
@@ -63,30 +66,33 @@ impl TopologyReport {
 }
 
 impl<R: Runtime> Manager<R> {
-    /// Checks whether the nodes are suitable for leases, and returns the problems and risks. Takes at most `limit`.
+    /// Checks whether the nodes are suitable for leases, and returns the problems and risks. Takes
+    /// at most `limit`.
     ///
-    /// It acquires, extends and releases a trial lease on each node, and asks each server for its settings. On a cluster
-    /// it does so with each primary. It finds:
+    /// It acquires, extends and releases a trial lease on each node, and asks each server for its
+    /// settings. On a cluster it does so with each primary. It finds:
     /// - nodes on which no lease can be held
     /// - replicas, shards of a cluster, and servers that are given twice under different names
     /// - servers that may evict or forget locks
     /// - slots of a cluster that are being moved
-    /// - sentinels that cannot be asked, replicas that are not in sync, and failovers that take longer than a lease lasts
+    /// - sentinels that cannot be asked, replicas that are not in sync, and failovers that take
+    ///   longer than a lease lasts
     /// - clocks that differ
     /// - servers that were started less than a ttl ago
-    /// - connections that take longer than the operation timeout, with the time of each slow step: the DNS look-up, the TCP
-    ///   and TLS handshakes, and the login
-    /// - ports that speak TLS although the URL has none, and the reverse. The probe for that sends no password
+    /// - connections that take longer than the operation timeout, with the time of each slow step:
+    ///   the DNS look-up, the TCP and TLS handshakes, and the login
+    /// - ports that speak TLS although the URL has none, and the reverse. The probe for that sends
+    ///   no password
     ///
-    /// Use it when a program starts, and for monitoring. It has its own connections, and leases do not wait for it. The
-    /// settings of the manager decide what counts as a problem, and not those of single locks. Behind
-    /// [`Node::cluster`](crate::Node::cluster), only one shard is checked.
+    /// Use it when a program starts, and for monitoring. It has its own connections, and leases do
+    /// not wait for it. The settings of the manager decide what counts as a problem, and not those
+    /// of single locks. Behind [`Node::cluster`](crate::Node::cluster), only one shard is checked.
     ///
     /// The trial lease has its own key, which expires after a few seconds if it cannot be released.
     /// [`verify_with`](Self::verify_with) chooses the key.
     ///
-    /// The Redis user needs the permission for `INFO`. Without the permissions for `TIME`, `CONFIG GET` and, on a
-    /// cluster, `CLUSTER NODES`, fewer problems are found.
+    /// The Redis user needs the permission for `INFO`. Without the permissions for `TIME`,
+    /// `CONFIG GET` and, on a cluster, `CLUSTER NODES`, fewer problems are found.
     ///
     /// # Errors
     /// - [`Error::FencingUnsupported`] for `fencing_by_clock` on etcd.
@@ -96,11 +102,12 @@ impl<R: Runtime> Manager<R> {
         self.verify_with(limit, &Trial::default()).await
     }
 
-    /// Does the same as [`verify`](Self::verify) with other settings for the trial lease: for Redis users who may use
-    /// only some keys, and for leases with fencing tokens.
+    /// Does the same as [`verify`](Self::verify) with other settings for the trial lease: for Redis
+    /// users who may use only some keys, and for leases with fencing tokens.
     ///
     /// # Errors
-    /// - [`Error::FencingUnsupported`] for fencing on several nodes, if a transport does not support it.
+    /// - [`Error::FencingUnsupported`] for fencing on several nodes, if a transport does not
+    ///   support it.
     /// - Those of [`verify`](Self::verify).
     pub async fn verify_with(
         &self,
@@ -121,8 +128,8 @@ impl<R: Runtime> Manager<R> {
         let operation_timeout = self.config().operation_timeout();
         let leases = TrialLeases::new(&runtime, &nodes, limit, trial, by_clock)?;
 
-        // Runs in a task of the runtime, because timers work only there. The task releases the trial leases even if the
-        // caller drops its future.
+        // Runs in a task of the runtime, because timers work only there. The task releases the
+        // trial leases even if the caller drops its future.
         let (sender, examined) = oneshot::channel();
         let examine = async move {
             let queries = nodes
@@ -131,8 +138,8 @@ impl<R: Runtime> Manager<R> {
             let (queried, tried) = join(join_all(queries), leases.hold(&runtime, deadline)).await;
             let (mut facts, slow_connections): (Vec<_>, Vec<_>) = queried.into_iter().unzip();
 
-            // `down_after` is known only while the sentinels are followed, so it is read before the trial leases are
-            // dropped.
+            // `down_after` is known only while the sentinels are followed, so it is read before the
+            // trial leases are dropped.
             for (facts, node) in facts.iter_mut().zip(nodes.iter()) {
                 facts.down_after = node.down_after();
             }
@@ -152,7 +159,8 @@ impl<R: Runtime> Manager<R> {
         Ok(report)
     }
 
-    /// Returns whether the trial leases propose their fencing tokens from the clock. Fails if the nodes do not support the fencing that this manager's leases would use.
+    /// Returns whether the trial leases propose their fencing tokens from the clock. Fails if the
+    /// nodes do not support the fencing that this manager's leases would use.
     fn trial_fences_by_clock(&self, trial: &Trial) -> Result<bool, FencingUnsupported> {
         let nodes = self.nodes();
         let unsupported = FencingUnsupported { nodes: nodes.len() };
@@ -176,7 +184,8 @@ impl<R: Runtime> Manager<R> {
     }
 }
 
-/// Returns the facts of a node, and a finding if connecting to one of its servers takes longer than `operation_timeout`.
+/// Returns the facts of a node, and a finding if connecting to one of its servers takes longer than
+/// `operation_timeout`.
 async fn query_node<R: Runtime>(
     runtime: &R,
     node: &Node,
@@ -207,7 +216,8 @@ async fn query_node<R: Runtime>(
     (facts, finding)
 }
 
-/// Finds the primaries of a node, and asks each for its facts. Calls `on_connected` after each step that may have opened a connection.
+/// Finds the primaries of a node, and asks each for its facts. Calls `on_connected` after each step
+/// that may have opened a connection.
 async fn query_servers<R: Runtime>(
     runtime: &R,
     node: &Node,
@@ -263,8 +273,8 @@ async fn within<T>(
         .unwrap_or_else(|| Err(Cause::new(CauseKind::Timeout)))
 }
 
-/// One trial lease for each node, all with the same key. If two nodes are one server, the second acquire finds the key
-/// taken. A cluster gets one for each primary.
+/// One trial lease for each node, all with the same key. If two nodes are one server, the second
+/// acquire finds the key taken. A cluster gets one for each primary.
 struct TrialLeases<R> {
     nodes: Vec<TrialNode<R>>,
     key: Arc<str>,
@@ -419,7 +429,8 @@ impl<R: Runtime> TrialLeases<R> {
             return lock.try_acquire().await.map_err(failed);
         };
 
-        // A counter has no ttl. This one gets a ttl before the acquire, and keeps it when it is incremented.
+        // A counter has no ttl. This one gets a ttl before the acquire, and keeps it when it is
+        // incremented.
         let ttl = u64::try_from(self.ttl.as_millis()).unwrap_or(u64::MAX);
         let mut set_counter = cmd("SET");
         set_counter.arg(&**fence).arg(0).arg("PX").arg(ttl);
@@ -454,7 +465,8 @@ impl<R: Runtime> TrialLeases<R> {
         let extended = timeout::timeout_at(runtime, deadline, lease.extend(self.ttl)).await;
         let released = timeout::timeout_at(runtime, deadline, lease.release()).await;
 
-        // A key that stays is worse than one that cannot be extended, so the release is checked first.
+        // A key that stays is worse than one that cannot be extended, so the release is checked
+        // first.
         let steps = [
             (Operation::Release, released),
             (Operation::Extend, extended),

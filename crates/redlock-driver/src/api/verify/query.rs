@@ -12,8 +12,8 @@ use crate::redis::codec;
 use crate::redis::socket::Connection;
 use crate::runtime::Clock;
 
-/// Asks a server over this connection, which may be shared. Only `INFO` must succeed. Facts that the user may not read
-/// stay unknown.
+/// Asks a server over this connection, which may be shared. Only `INFO` must succeed. Facts that
+/// the user may not read stay unknown.
 pub(crate) async fn query(clock: Clock, connection: impl Connection) -> Result<ServerFacts, Cause> {
     let connection = &connection;
     let info = call_server(connection, cmd("INFO")).await?;
@@ -92,7 +92,8 @@ async fn read_failover_times(connection: &impl Connection, facts: &mut ServerFac
     }
 }
 
-/// Reads the members and slots of the server's cluster. The server counts as a shard only if some keys cannot be reached through this connection.
+/// Reads the members and slots of the server's cluster. The server counts as a shard only if some
+/// keys cannot be reached through this connection.
 async fn read_cluster(
     connection: &impl Connection,
     is_cluster_connection: bool,
@@ -175,8 +176,8 @@ fn members(nodes: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// The slots of the server that has replied to `CLUSTER NODES`. They are at the end of its own line, such as
-/// `0-5460 7000 [93-<-07c3]`.
+/// The slots of the server that has replied to `CLUSTER NODES`. They are at the end of its own
+/// line, such as `0-5460 7000 [93-<-07c3]`.
 fn own_ranges(nodes: &str) -> impl Iterator<Item = &str> {
     let is_own = |line: &&str| {
         line.split(' ')

@@ -4,12 +4,13 @@ use std::fmt::Write as _;
 
 use redlock_core::{Cause, Error, Operation};
 
-/// The settings of the lease with which [`Manager::verify_with`](crate::Manager::verify_with) tries out each node. By
-/// default it has no fencing token, and a key such as `redlock-check:{9f2c...}`.
+/// The settings of the lease with which [`Manager::verify_with`](crate::Manager::verify_with) tries
+/// out each node. By default it has no fencing token, and a key such as `redlock-check:{9f2c...}`.
 ///
 /// ```
 /// # use redlock_driver::topology::Trial;
-/// // For a user who may only touch keys that begin with `lock:`, and whose locks have fencing tokens.
+/// // For a user who may only touch keys that begin with `lock:`, and whose locks have fencing
+/// // tokens.
 /// let trial = Trial::default().key_prefix("lock:").fencing(true);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,16 +20,17 @@ pub struct Trial {
 }
 
 impl Trial {
-    /// Adds a prefix to the names of all keys that are used. This is for Redis users who may use only keys with that
-    /// prefix. The rest of each name is random, so it cannot be the key of a lock.
+    /// Adds a prefix to the names of all keys that are used. This is for Redis users who may use
+    /// only keys with that prefix. The rest of each name is random, so it cannot be the key of a
+    /// lock.
     #[must_use]
     pub fn key_prefix(mut self, prefix: impl Into<String>) -> Self {
         self.key_prefix = prefix.into();
         self
     }
 
-    /// Sets whether the lease takes a fencing token. The counter is deleted afterwards. With fencing, the check also finds
-    /// servers that may lose their counters.
+    /// Sets whether the lease takes a fencing token. The counter is deleted afterwards. With
+    /// fencing, the check also finds servers that may lose their counters.
     #[must_use]
     pub const fn fencing(mut self, fencing: bool) -> Self {
         self.fencing = fencing;
@@ -39,8 +41,8 @@ impl Trial {
         self.fencing
     }
 
-    /// Returns a random key, which no other check and no lock has. The braces put the counter into the same slot of a
-    /// cluster.
+    /// Returns a random key, which no other check and no lock has. The braces put the counter into
+    /// the same slot of a cluster.
     pub(crate) fn key(&self) -> Result<String, Error> {
         let mut random = [0_u8; 16];
         getrandom::fill(&mut random).map_err(|_| Error::NoRandomness)?;

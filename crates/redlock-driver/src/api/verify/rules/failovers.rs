@@ -13,7 +13,8 @@ pub(super) fn check(node: &NodeFacts, config: &Config, findings: &mut Vec<Findin
     // An outage may begin just before a renewal, which comes after a third of the ttl.
     let outlasts = |outage: Duration| outage.saturating_add(RECOVERY) > ttl / 3 * 2;
 
-    // `CLUSTER FAILOVER` waits for its replica, and without sentinels or `replicas` a replica is a backup.
+    // `CLUSTER FAILOVER` waits for its replica, and without sentinels or `replicas` a replica is a
+    // backup.
     let has_sentinels = node.down_after.is_some();
     let relies_on_replicas = has_sentinels || config.replicas() > 0;
 
@@ -33,7 +34,8 @@ pub(super) fn check(node: &NodeFacts, config: &Config, findings: &mut Vec<Findin
             warn(FindingKind::SlowCopy { delay, ttl });
         }
 
-        // A member of a cluster pings another when it has not heard of it for half of the timeout, and waits the whole for the reply.
+        // A member of a cluster pings another when it has not heard of it for half of the timeout,
+        // and waits the whole for the reply.
         let by_cluster = server.node_timeout.map(|time| time.saturating_mul(3) / 2);
         if server.replicas > 0
             && let Some(detection) = node.down_after.or(by_cluster)

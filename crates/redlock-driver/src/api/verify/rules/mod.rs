@@ -16,7 +16,8 @@ use crate::redis::codec::{RUN_ID, UPTIME};
 
 /// Returns all findings: of each node, of each server, and of the nodes together.
 ///
-/// `tried` has the result of the trial lease at each node, which had a fencing token if `fencing` is true.
+/// `tried` has the result of the trial lease at each node, which had a fencing token if `fencing`
+/// is true.
 pub(super) fn check(
     nodes: &[NodeFacts],
     tried: &[Tried],
@@ -58,7 +59,8 @@ pub(super) fn check(
     findings
 }
 
-/// Reports what a node's own check has found: of a user's transport, or of its sentinels. Also warns if the node keeps keys for longer than the ttl.
+/// Reports what a node's own check has found: of a user's transport, or of its sentinels. Also
+/// warns if the node keeps keys for longer than the ttl.
 fn check_transport(node: &NodeFacts, tried: &Tried, config: &Config, findings: &mut Vec<Finding>) {
     let mut warn = |kind| findings.push(Finding::at(&node.name, Severity::Warning, kind));
 
@@ -147,7 +149,8 @@ fn check_server(
     }
 
     let ttl = config.ttl().as_duration();
-    // The uptime is the difference of two readings in whole seconds, so it may be almost one second too long.
+    // The uptime is the difference of two readings in whole seconds, so it may be almost one second
+    // too long.
     if server.has(UPTIME) && server.uptime.saturating_sub(Duration::from_secs(1)) < ttl {
         add(
             Severity::Warning,
@@ -206,8 +209,8 @@ fn check_same_server(servers: &[NamedServer<'_>], findings: &mut Vec<Finding>) {
 
 /// Finds nodes that are members of one Redis Cluster.
 fn check_same_cluster(servers: &[NamedServer<'_>], findings: &mut Vec<Finding>) {
-    // Two servers are in one cluster if their lists of members overlap. This is transitive, so the first server of each
-    // cluster represents it.
+    // Two servers are in one cluster if their lists of members overlap. This is transitive, so the
+    // first server of each cluster represents it.
     let mut seen: Vec<(&ServerFacts, Vec<Arc<str>>)> = Vec::new();
     for (name, server) in servers {
         match seen

@@ -9,8 +9,8 @@ use crate::api::verify::finding::{Finding, FindingKind, Severity};
 use crate::api::verify::trial::Tried;
 use crate::redis::codec::{RUN_ID, UPTIME};
 
-/// Checks on which nodes a lease can be held. Redlock tolerates a minority of nodes that fail, so those are warnings. If
-/// more fail, they are errors.
+/// Checks on which nodes a lease can be held. Redlock tolerates a minority of nodes that fail, so
+/// those are warnings. If more fail, they are errors.
 pub(super) fn check_leases(
     nodes: &[NodeFacts],
     tried: &[Tried],
@@ -82,7 +82,8 @@ fn taken_by_itself() -> Cause {
     Cause::described(CauseKind::UnexpectedReply, text)
 }
 
-/// Whether the problem is transient. A wrong password or a missing permission is not, however many nodes are left.
+/// Whether the problem is transient. A wrong password or a missing permission is not, however many
+/// nodes are left.
 fn is_transient(cause: &Cause) -> bool {
     match cause.kind() {
         CauseKind::Rejected | CauseKind::UnexpectedReply | CauseKind::NoScripts => false,
@@ -101,7 +102,8 @@ fn is_about_key(cause: &Cause) -> bool {
     cause.problem() == Problem::ForbiddenKey
 }
 
-/// Whether another finding about this server already explains why it refuses a lease with this cause.
+/// Whether another finding about this server already explains why it refuses a lease with this
+/// cause.
 fn explains(server: &ServerFacts, cause: &Cause) -> bool {
     match cause.code() {
         Some("READONLY") => server.role == Role::Replica,
@@ -111,7 +113,8 @@ fn explains(server: &ServerFacts, cause: &Cause) -> bool {
     }
 }
 
-/// Reports nodes on which the key of the trial lease was already taken, because another node had granted it.
+/// Reports nodes on which the key of the trial lease was already taken, because another node had
+/// granted it.
 pub(super) fn shared_keys(nodes: &[NodeFacts], tried: &[Tried], findings: &mut Vec<Finding>) {
     let known: Vec<Arc<str>> = findings
         .iter()
