@@ -30,9 +30,11 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// Identifies one command of one [`LeaseMachine`](crate::LeaseMachine). A machine never uses an id twice.
+/// Identifies one command of one [`LeaseMachine`](crate::LeaseMachine). A machine never uses an id
+/// twice.
 ///
-/// Replies are matched to commands by this id only, not by their order or the node that they come from.
+/// Replies are matched to commands by this id only, not by their order or the node that they come
+/// from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CommandId(u64);
 

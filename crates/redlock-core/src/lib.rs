@@ -1,34 +1,37 @@
 //! Redis-backed distributed leases as a sans-IO state machine.
 //!
-//! A distributed lock is a lease: it is held for a bounded time, and its holder must stop when that time is over. This
-//! crate decides when a lease is held. It has no clock, no socket, no thread, no async and no Redis client;
-//! `redlock-tokio` and its siblings bring those. Use this crate directly to drive a lease from something else, or to
-//! test against it.
+//! A distributed lock is a lease: it is held for a bounded time, and its holder must stop when that
+//! time is over. This crate decides when a lease is held. It has no clock, no socket, no thread, no
+//! async and no Redis client; `redlock-tokio` and its siblings bring those. Use this crate directly
+//! to drive a lease from something else, or to test against it.
 //!
 //! # Two algorithms
 //!
 //! - **Single**: one logical Redis. `SET NX PX`, or one script that also takes a fencing token.
-//! - **Redlock**: an odd number of independent primaries, three or more. A lease is held by a majority, for
-//!   `ttl - elapsed - (ceil(ttl * drift) + 2 ms)`. Its fencing token is the number that a majority gave.
+//! - **Redlock**: an odd number of independent primaries, three or more. A lease is held by a
+//!   majority, for `ttl - elapsed - (ceil(ttl * drift) + 2 ms)`. Its fencing token is the number
+//!   that a majority gave.
 //!
 //! # What is guaranteed
 //!
-//! From [`Event::Acquired`] until [`LeaseMachine::valid_until`], no other client of the same nodes holds the lease,
-//! **provided that** every node keeps its keys for their ttl and that clocks run equally fast to within the configured
-//! drift. The end is decided on the local clock and needs no reply from a node.
+//! From [`Event::Acquired`] until [`LeaseMachine::valid_until`], no other client of the same nodes
+//! holds the lease, **provided that** every node keeps its keys for their ttl and that clocks run
+//! equally fast to within the configured drift. The end is decided on the local clock and needs no
+//! reply from a node.
 //!
 //! # What is not guaranteed
 //!
-//! A process does not notice that it was paused. Between a check of the lease and the work that follows, any amount of
-//! time may pass. Only a [`FencingToken`] that the protected resource checks prevents damage then.
+//! A process does not notice that it was paused. Between a check of the lease and the work that
+//! follows, any amount of time may pass. Only a [`FencingToken`] that the protected resource checks
+//! prevents damage then.
 //!
-//! A node that restarts without its data within a ttl has forgotten what it granted, and so has a replica that is
-//! promoted before it received a lock. [`Quarantine`] protects against the first.
+//! A node that restarts without its data within a ttl has forgotten what it granted, and so has a
+//! replica that is promoted before it received a lock. [`Quarantine`] protects against the first.
 //!
 //! # Where to go next
 //!
-//! [`LeaseMachine`] is the state machine and explains how to drive it. [`Config`] has its settings, [`interpret`] reads
-//! replies, and [`MemoryNode`] is a model of a server for tests.
+//! [`LeaseMachine`] is the state machine and explains how to drive it. [`Config`] has its settings,
+//! [`interpret`] reads replies, and [`MemoryNode`] is a model of a server for tests.
 //!
 //! ```text
 //!  acquire  extend  release        handle_reply  handle_timeout  handle_hint

@@ -8,21 +8,24 @@ use crate::cause::{Cause, CauseKind, Problem};
 use crate::command::{Fault, Intent};
 use crate::time::Instant;
 
-/// Refuses acquires at a node whose server was restarted, until the leases that it may have forgotten have expired. The
-/// author of Redlock calls this a delayed restart; here the client does it.
+/// Refuses acquires at a node whose server was restarted, until the leases that it may have
+/// forgotten have expired. The author of Redlock calls this a delayed restart; here the client does
+/// it.
 ///
 /// The rule: a server that has been running for less than the guard (see
-/// [`ConfigBuilder::restart_guard`](crate::ConfigBuilder::restart_guard)) gives no votes for an acquire. Call
-/// [`observe`](Self::observe) once for each new connection: a restart breaks the old ones.
+/// [`ConfigBuilder::restart_guard`](crate::ConfigBuilder::restart_guard)) gives no votes for an
+/// acquire. Call [`observe`](Self::observe) once for each new connection: a restart breaks the old
+/// ones.
 ///
-/// **Why this is enough.** Two clients can hold the same lease only if one node voted for both. If that node forgot the
-/// first vote, it was restarted after it, and votes again only when the guard has passed. By then the first lease is
-/// over, because its keys live no longer than the guard.
+/// **Why this is enough.** Two clients can hold the same lease only if one node voted for both. If
+/// that node forgot the first vote, it was restarted after it, and votes again only when the guard
+/// has passed. By then the first lease is over, because its keys live no longer than the guard.
 ///
-/// **Why only acquires.** A delete grants nothing. An extension is granted only by a server that has our token, and
-/// while the token is there no other client gets the key. This also holds for a server that came back with old data:
-/// the token of a lease that is still held was never deleted. Another client can have got the key only if the server
-/// forgot it once more in between, and then the server did not vote until the token had expired.
+/// **Why only acquires.** A delete grants nothing. An extension is granted only by a server that
+/// has our token, and while the token is there no other client gets the key. This also holds for a
+/// server that came back with old data: the token of a lease that is still held was never deleted.
+/// Another client can have got the key only if the server forgot it once more in between, and then
+/// the server did not vote until the token had expired.
 ///
 /// ```
 /// use core::time::Duration;
@@ -54,7 +57,8 @@ struct ObservedServer {
     run_id: Box<str>,
     last_seen: Instant,
     votes_from: Instant,
-    /// This server took the place of another one, and was already running when that one was last seen.
+    /// This server took the place of another one, and was already running when that one was last
+    /// seen.
     replaced: bool,
 }
 
@@ -71,12 +75,13 @@ impl Quarantine {
 
     /// Records which server answered on a new connection, and for how long it has been running.
     ///
-    /// `now` is the time after the reply came. `age` is the shortest time that the server can have been running, so
-    /// round it down.
+    /// `now` is the time after the reply came. `age` is the shortest time that the server can have
+    /// been running, so round it down.
     ///
-    /// If the run id has changed, but this server was already running when the last one was seen, it was not restarted:
-    /// it is another server with the same address, such as a promoted replica or a new machine. It is unknown which
-    /// leases it has, so it is treated as if it had just been started.
+    /// If the run id has changed, but this server was already running when the last one was seen,
+    /// it was not restarted: it is another server with the same address, such as a promoted replica
+    /// or a new machine. It is unknown which leases it has, so it is treated as if it had just been
+    /// started.
     pub fn observe(&mut self, now: Instant, run_id: &str, age: Duration) {
         self.unknown = None;
         let votes_from = now.saturating_add(self.guard.saturating_sub(age));
@@ -101,8 +106,8 @@ impl Quarantine {
         }
     }
 
-    /// Records that the server on a new connection does not say how long it has been running, and why. It does not vote
-    /// until it does. The text must not contain credentials.
+    /// Records that the server on a new connection does not say how long it has been running, and
+    /// why. It does not vote until it does. The text must not contain credentials.
     pub fn observe_unknown(&mut self, why: impl Into<Box<str>>) {
         self.unknown = Some(why.into());
     }
@@ -134,6 +139,7 @@ impl Quarantine {
         if !intent.acquires() {
             return Ok(());
         }
+
         let why = match (&self.unknown, &self.server) {
             (Some(why), _) => format!("no votes, because its age is not known: {why}"),
             (None, None) => "no votes, because its age is not known yet".into(),
@@ -151,6 +157,7 @@ impl Quarantine {
                 format!("{what} {ago} s ago, no votes for {left} s more")
             }
         };
+
         let is_known = self.unknown.is_none() && self.server.is_some();
         let problem = if is_known {
             Problem::Other
@@ -248,7 +255,8 @@ mod tests {
             "in quarantine: replaced by another server 2 s ago, no votes for 28 s more"
         );
         assert_eq!(refusal(&quarantine, at(40_000)), None);
-        // The server was restarted long ago, and the client notices late. That is a restart, not a replacement.
+        // The server was restarted long ago, and the client notices late. That is a restart, not a
+        // replacement.
         quarantine.observe(at(140_000), "c", secs(100));
         assert_eq!(refusal(&quarantine, at(140_000)), None);
     }

@@ -2,9 +2,9 @@
 
 /// Returns how many of `nodes` make a majority: `nodes / 2 + 1`.
 ///
-/// The safety of Redlock rests on this number. Two majorities of the same nodes have at least one node in common, and a
-/// node gives a key to one client only. So two clients cannot both hold the key on a majority. (Source: the Redlock
-/// description in the Redis documentation.)
+/// The safety of Redlock rests on this number. Two majorities of the same nodes have at least one
+/// node in common, and a node gives a key to one client only. So two clients cannot both hold the
+/// key on a majority. (Source: the Redlock description in the Redis documentation.)
 ///
 /// ```
 /// use redlock_core::quorum;

@@ -1,4 +1,5 @@
-//! Decides how one client acquires several locks, without a deadlock with clients that want the same ones.
+//! Decides how one client acquires several locks, without a deadlock with clients that want the
+//! same ones.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -11,18 +12,21 @@ use crate::time::Instant;
 
 /// Decides how one client acquires several locks: all of them, or none.
 ///
-/// 1. It makes one attempt for all parts at the same time. If each is free, that takes one round trip.
-/// 2. Otherwise it takes them in the order of their numbers. So all clients wait for the first part, and the one that
-///    gets it finds the others free.
-/// 3. While it holds parts, it waits for the next only for a pause. Then it releases everything, and waits for the part
-///    that was missing. When it has that one, it asks for the others as in step 2.
+/// 1. It makes one attempt for all parts at the same time. If each is free, that takes one round
+///    trip.
+/// 2. Otherwise it takes them in the order of their numbers. So all clients wait for the first
+///    part, and the one that gets it finds the others free.
+/// 3. While it holds parts, it waits for the next only for a pause. Then it releases everything,
+///    and waits for the part that was missing. When it has that one, it asks for the others as in
+///    step 2.
 ///
-/// So no client waits for long while it holds something that another client wants. Of two clients that hold what the
-/// other one wants, the one that has a part out of order gives up first. Clients may also number the locks differently.
-/// That is slower: then the random length of the pauses decides.
+/// So no client waits for long while it holds something that another client wants. Of two clients
+/// that hold what the other one wants, the one that has a part out of order gives up first. Clients
+/// may also number the locks differently. That is slower: then the random length of the pauses
+/// decides.
 ///
-/// It has no clock and does no I/O. The caller carries out each [`SettlementStep`], and reports the results. A caller
-/// that goes away releases its leases and cancels its acquires.
+/// It has no clock and does no I/O. The caller carries out each [`SettlementStep`], and reports the
+/// results. A caller that goes away releases its leases and cancels its acquires.
 ///
 /// ```
 /// use core::time::Duration;
@@ -39,7 +43,8 @@ use crate::time::Instant;
 /// assert_eq!(settlement.refused(until, 0), SettlementStep::StartOver { part: 0, until: end });
 ///
 /// // Another client has released them.
-/// assert!(matches!(settlement.acquired(until, 0), SettlementStep::Acquire { parts, .. } if parts == [1]));
+/// let step = settlement.acquired(until, 0);
+/// assert!(matches!(step, SettlementStep::Acquire { parts, .. } if parts == [1]));
 /// assert_eq!(settlement.acquired(until, 1), SettlementStep::Done);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -77,7 +82,8 @@ enum Part {
 pub enum SettlementStep {
     /// Wait for the next result.
     Wait,
-    /// Start an acquire for each of these parts. They stop trying at `until`, but make at least one attempt.
+    /// Start an acquire for each of these parts. They stop trying at `until`, but make at least one
+    /// attempt.
     Acquire {
         /// The parts, in ascending order.
         parts: Vec<usize>,
@@ -94,23 +100,23 @@ pub enum SettlementStep {
     /// All parts are held. Check that each lease is still valid, and report those that are not with
     /// [`Settlement::lost`].
     Done,
-    /// The time is over, and the part that was reported last is missing. Release all leases and cancel all acquires.
+    /// The time is over, and the part that was reported last is missing. Release all leases and
+    /// cancel all acquires.
     Failed,
 }
 
 impl Settlement {
     /// Creates a settlement for this many parts, numbered from 0, that gives up at `end`.
     ///
-    /// `longest_pause` is how long to wait for missing parts while others are held. A random 0 to 50 % is added.
-    /// `seed` determines that, and should differ between clients.
+    /// `longest_pause` is how long to wait for missing parts while others are held. A random 0 to
+    /// 50 % is added. `seed` determines that, and should differ between clients.
     #[must_use]
     pub fn new(parts: usize, longest_pause: Duration, end: Instant, seed: u64) -> Self {
-        let (parts, backoff) = (vec![Part::Missing; parts], Duration::ZERO);
         Self {
-            parts,
+            parts: vec![Part::Missing; parts],
             requested: 0,
             first: false,
-            backoff,
+            backoff: Duration::ZERO,
             longest_pause,
             longest_hold: longest_pause,
             has_common_order: false,
@@ -120,8 +126,9 @@ impl Settlement {
         }
     }
 
-    /// Lets the pause grow up to `longest_hold`, so that clients that want only one of the locks do not starve this one.
-    /// It grows slowly unless all clients number the locks alike, because a deadlock lasts as long. Not part of the API.
+    /// Lets the pause grow up to `longest_hold`, so that clients that want only one of the locks do
+    /// not starve this one. It grows slowly unless all clients number the locks alike, because a
+    /// deadlock lasts as long. Not part of the API.
     #[doc(hidden)]
     #[must_use]
     pub fn growing(self, longest_hold: Duration, has_common_order: bool) -> Self {
@@ -146,8 +153,9 @@ impl Settlement {
 
     /// Returns when to start the acquire of a [`SettlementStep::StartOver`]. Not part of the API.
     ///
-    /// If clients number the locks differently, each lock has a line of its own, and a part that is given up goes to the
-    /// next in its line. So clients that fail again and again stay away, until few enough are left.
+    /// If clients number the locks differently, each lock has a line of its own, and a part that is
+    /// given up goes to the next in its line. So clients that fail again and again stay away, until
+    /// few enough are left.
     #[doc(hidden)]
     #[must_use]
     pub fn resume_at(&self, now: Instant) -> Instant {
@@ -177,6 +185,8 @@ impl Settlement {
         if self.first {
             return self.next_step(now);
         }
+
+        // The client has kept the order, and waited in vain. Next time it waits longer.
         if self.is_in_order() && self.parts.contains(&Part::Held) {
             let pause = self.longest_pause;
             self.backoff = self
@@ -189,6 +199,7 @@ impl Settlement {
 
     /// Reports that the lease of a part was lost before all were held.
     pub fn lost(&mut self, now: Instant, part: usize) -> SettlementStep {
+        // While the current acquires still try, the lost part joins them.
         if now < self.until {
             self.set(part, Part::Requested);
             return SettlementStep::Acquire {
@@ -196,6 +207,7 @@ impl Settlement {
                 until: self.until,
             };
         }
+
         self.set(part, Part::Missing);
         if self.is_over(now) {
             SettlementStep::Failed
@@ -204,7 +216,8 @@ impl Settlement {
         }
     }
 
-    /// Whether no further acquire may start. An attempt may take longer than its acquire was to try.
+    /// Whether no further acquire may start. An attempt may take longer than its acquire was to
+    /// try.
     fn is_over(&self, now: Instant) -> bool {
         self.until.max(now) >= self.end
     }
@@ -222,10 +235,12 @@ impl Settlement {
         self.parts.is_sorted_by_key(|part| *part != Part::Held)
     }
 
+    /// Decides how to go on once all requested parts have their result.
     fn next_step(&mut self, now: Instant) -> SettlementStep {
         if self.requested > 0 {
             return SettlementStep::Wait;
         }
+
         let first = core::mem::take(&mut self.first);
         if !self.parts.contains(&Part::Missing) {
             return SettlementStep::Done;
@@ -233,7 +248,29 @@ impl Settlement {
         if !self.parts.contains(&Part::Held) {
             return self.start_over();
         }
-        let pause = if self.is_in_order() {
+
+        // At most half of the time that is left, with the random part. So there is time to start
+        // over.
+        let left = self.end.saturating_since(now);
+        let max_pause = left / 3;
+        let until = if max_pause < MIN_PAUSE {
+            self.end
+        } else {
+            let pause = self.pause_while_holding(first).min(max_pause);
+            let jitter = self.part_of(now, pause / 2);
+            now.saturating_add(pause + jitter)
+        };
+
+        // A round trip for each part must fit into the time that is left, and into the ttl.
+        let one_by_one = left > self.longest_pause && self.parts.len() <= MAX_ONE_BY_ONE;
+        let max_parts = if one_by_one { 1 } else { usize::MAX };
+        self.request_missing(max_parts, until)
+    }
+
+    /// Returns how long to keep the held parts while waiting for a missing one.
+    fn pause_while_holding(&self, after_first_step: bool) -> Duration {
+        if self.is_in_order() {
+            // Clients with a common order cannot deadlock, so their pause may grow much faster.
             let grown = if self.has_common_order {
                 self.backoff.saturating_mul(8)
             } else {
@@ -243,28 +280,19 @@ impl Settlement {
                 .min(self.longest_hold)
                 .max(self.longest_pause)
                 .max(MIN_PAUSE)
-        } else if first && !self.has_common_order {
-            // The other client may be out of order too, by its own numbers. If both gave up at once, neither would win.
+        } else if after_first_step && !self.has_common_order {
+            // The other client may be out of order too, by its own numbers. If both gave up at
+            // once, neither would win.
             self.longest_pause / 8
         } else {
-            // A part is held behind a missing one, so a long wait could block a client that keeps the order. While
-            // `backoff` is small, the pause is zero and allows one attempt. It grows when the settlement has to start
-            // over again and again: then the held part is seldom free, and is worth keeping for longer.
+            // A part is held behind a missing one, so a long wait could block a client that keeps
+            // the order. While `backoff` is small, the pause is zero and allows one attempt. It
+            // grows when the settlement has to start over again and again: then the held part is
+            // seldom free, and is worth keeping for longer.
             self.backoff
                 .saturating_sub(self.longest_pause / 4)
                 .min(self.longest_pause / 2)
-        };
-        // At most half of the time that is left, with the random part. So there is time to start over.
-        let left = self.end.saturating_since(now);
-        let pause = pause.min(left / 3);
-        let until = if left / 3 < MIN_PAUSE {
-            self.end
-        } else {
-            now.saturating_add(pause + self.part_of(now, pause / 2))
-        };
-        // A round trip for each part must fit into the time that is left, and into the ttl.
-        let has_time = left > self.longest_pause && self.parts.len() <= MAX_ONE_BY_ONE;
-        self.request_missing(if has_time { 1 } else { usize::MAX }, until)
+        }
     }
 
     /// Waits for the first part that is not held, and for nothing else.
@@ -274,6 +302,7 @@ impl Settlement {
             .iter()
             .position(|part| *part != Part::Held)
             .unwrap_or_default();
+
         self.parts.fill(Part::Missing);
         self.requested = 0;
         self.set(part, Part::Requested);
@@ -304,7 +333,8 @@ impl Settlement {
     }
 }
 
-/// The most parts that are acquired one after the other. With more, all that are missing are requested together.
+/// The most parts that are acquired one after the other. With more, all that are missing are
+/// requested together.
 const MAX_ONE_BY_ONE: usize = 8;
 
 /// A shorter pause is shorter than a round trip.
@@ -407,7 +437,8 @@ mod tests {
         assert!(until(settlement.start(at(0))) <= at(6));
         assert_eq!(settlement.acquired(at(1), 1), SettlementStep::Wait);
         let pause_end = until(settlement.refused(at(3), 0));
-        assert!(pause_end >= at(12) && pause_end <= at(17));
+        assert!(pause_end >= at(12));
+        assert!(pause_end <= at(17));
         assert_eq!(
             settlement.refused(pause_end, 0),
             SettlementStep::StartOver {

@@ -11,7 +11,8 @@ use crate::holder::check_label;
 use crate::quorum;
 use crate::time::Instant;
 
-/// The resource, nodes and settings of a lease. A clone shares them and only increments a reference count.
+/// The resource, nodes and settings of a lease. A clone shares them and only increments a reference
+/// count.
 ///
 /// ```
 /// use redlock_core::{Config, LeaseSpec};
@@ -56,7 +57,8 @@ struct Derived {
 
 impl From<&Config> for Derived {
     fn from(config: &Config) -> Self {
-        let (ttl, drift) = (config.ttl(), config.drift());
+        let ttl = config.ttl();
+        let drift = config.drift();
         Self {
             operation_timeout: config.operation_timeout(),
             validity: drift.validity(ttl).unwrap_or_default(),
@@ -68,20 +70,23 @@ impl From<&Config> for Derived {
 impl LeaseSpec {
     /// Describes a lease on `resource`, which is also its key in Redis.
     ///
-    /// `nodes` are the names for reports. One name means single mode, and an odd number from 3 on means Redlock.
+    /// `nodes` are the names for reports. One name means single mode, and an odd number from 3 on
+    /// means Redlock.
     ///
     /// # Errors
-    /// [`ConfigError::Empty`] for an empty resource, [`ConfigError::NodeCount`] for zero nodes, an even number or more
-    /// than 255, [`ConfigError::DuplicateNode`] for a name that occurs twice.
+    /// [`ConfigError::Empty`] for an empty resource, [`ConfigError::NodeCount`] for zero nodes, an
+    /// even number or more than 255, [`ConfigError::DuplicateNode`] for a name that occurs twice.
     pub fn new(
         resource: impl Into<Arc<str>>,
         nodes: impl Into<Arc<[Arc<str>]>>,
         config: Config,
     ) -> Result<Self, ConfigError> {
-        let (resource, nodes) = (resource.into(), nodes.into());
+        let resource = resource.into();
+        let nodes = nodes.into();
         if resource.is_empty() {
             return Err(ConfigError::Empty { field: "resource" });
         }
+
         let given = nodes.len();
         if given.is_multiple_of(2) || given > usize::from(u8::MAX) {
             return Err(ConfigError::NodeCount { given });
@@ -93,6 +98,7 @@ impl LeaseSpec {
                 });
             }
         }
+
         let derived = Derived::from(&config);
         Ok(Self(Arc::new(Parts {
             resource,
@@ -106,7 +112,8 @@ impl LeaseSpec {
         })))
     }
 
-    /// Describes a lease on another resource, with the same nodes and settings. It takes no fencing token.
+    /// Describes a lease on another resource, with the same nodes and settings. It takes no fencing
+    /// token.
     ///
     /// # Errors
     /// [`ConfigError::Empty`] for an empty resource.
@@ -124,24 +131,26 @@ impl LeaseSpec {
         })))
     }
 
-    /// Describes one lease on all these resources, with the same nodes and settings. A node grants all of them or none. It
-    /// takes no fencing token.
+    /// Describes one lease on all these resources, with the same nodes and settings. A node grants
+    /// all of them or none. It takes no fencing token.
     ///
-    /// The order does not matter, and a resource that is given twice counts once. The commands of such a lease need their
-    /// [extras](crate::LeaseMachine::extras).
+    /// The order does not matter, and a resource that is given twice counts once. The commands of
+    /// such a lease need their [extras](crate::LeaseMachine::extras).
     ///
     /// # Errors
-    /// [`ConfigError::Empty`] without a resource and for an empty one, [`ConfigError::TooMany`] for more than
-    /// [`MAX_RESOURCES`](Self::MAX_RESOURCES).
+    /// [`ConfigError::Empty`] without a resource and for an empty one, [`ConfigError::TooMany`] for
+    /// more than [`MAX_RESOURCES`](Self::MAX_RESOURCES).
     pub fn for_resources(&self, resources: impl Into<Vec<Arc<str>>>) -> Result<Self, ConfigError> {
         let mut resources = resources.into();
         resources.sort_unstable();
         resources.dedup();
+
         let first = resources
             .first()
             .ok_or(ConfigError::Empty { field: "resource" })?;
         // An empty name would be the first.
         let spec = self.for_resource(Arc::clone(first))?;
+
         match resources.len() {
             1 => Ok(spec),
             given if given > Self::MAX_RESOURCES => Err(ConfigError::TooMany {
@@ -168,7 +177,8 @@ impl LeaseSpec {
         self.for_resource(resource)
     }
 
-    /// Adds a fencing token to the lease. Each acquisition takes it from the counters at `key`, one on each node.
+    /// Adds a fencing token to the lease. Each acquisition takes it from the counters at `key`, one
+    /// on each node.
     ///
     /// # Errors
     /// [`Error::Config`] if the key is empty or equals a resource.
@@ -186,12 +196,13 @@ impl LeaseSpec {
             }
             .into());
         }
+
         Arc::make_mut(&mut self.0).fence = Some(key);
         Ok(self)
     }
 
-    /// Settles different fencing numbers in a second step, instead of repeating the attempt. The driver must heed
-    /// `LeaseMachine::override_of`. For our own crates, and not part of the API.
+    /// Settles different fencing numbers in a second step, instead of repeating the attempt. The
+    /// driver must heed `LeaseMachine::override_of`. For our own crates, and not part of the API.
     #[doc(hidden)]
     #[must_use]
     pub fn with_shared_counter(mut self) -> Self {
@@ -219,7 +230,8 @@ impl LeaseSpec {
         self.0.label.as_ref()
     }
 
-    /// Returns the resource, which is also the lock's key in Redis. Of several resources it is the first by name.
+    /// Returns the resource, which is also the lock's key in Redis. Of several resources it is the
+    /// first by name.
     #[must_use]
     pub fn resource(&self) -> &Arc<str> {
         &self.0.resource

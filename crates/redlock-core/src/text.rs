@@ -3,11 +3,12 @@
 use alloc::borrow::Cow;
 use alloc::string::String;
 
-/// Escapes control characters, such as line breaks, and characters that change the direction of writing.
+/// Escapes control characters, such as line breaks, and characters that change the direction of
+/// writing.
 ///
-/// Names come from data and error texts from servers. Unescaped, they could clear a terminal or add a line to a log. So
-/// every `Display` text and every log event of this library is escaped here. All other characters stay as they are:
-/// escaping twice changes nothing.
+/// Names come from data and error texts from servers. Unescaped, they could clear a terminal or add
+/// a line to a log. So every `Display` text and every log event of this library is escaped here.
+/// All other characters stay as they are: escaping twice changes nothing.
 ///
 /// ```
 /// assert_eq!(redlock_core::printable("orders:42"), "orders:42");
@@ -18,6 +19,7 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     if !text.contains(needs_escape) {
         return Cow::Borrowed(text);
     }
+
     let mut escaped = String::with_capacity(text.len() + 16);
     for character in text.chars() {
         match u8::try_from(character) {
@@ -43,7 +45,8 @@ fn needs_escape(character: char) -> bool {
         || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Completes the URL in a message about a node, if the name of the node is a host and a port. Not part of the API.
+/// Completes the URL in a message about a node, if the name of the node is a host and a port. Not
+/// part of the API.
 #[must_use]
 pub fn with_address(text: &str, node: &str) -> String {
     let is_address = node.contains(':') && !node.contains(['@', '/', ' ']);

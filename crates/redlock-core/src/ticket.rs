@@ -7,10 +7,11 @@ use thiserror::Error;
 
 use crate::token::Token;
 
-/// Lets another process take over a lease that was handed over. As text it is `ticket-` and 40 hexadecimal digits.
+/// Lets another process take over a lease that was handed over. As text it is `ticket-` and 40
+/// hexadecimal digits.
 ///
-/// It names no resource and no time. `Debug` shows only its end, because a client that knows the ticket can take the
-/// lease.
+/// It names no resource and no time. `Debug` shows only its end, because a client that knows the
+/// ticket can take the lease.
 ///
 /// ```
 /// use redlock_core::Ticket;
@@ -76,10 +77,8 @@ pub enum ParseTicketError {
 }
 
 fn parse_token(text: &str) -> Option<Token> {
-    let (mut bytes, mut digits) = (
-        [0; Token::LEN],
-        text.chars().map(|digit| digit.to_digit(16)),
-    );
+    let mut bytes = [0; Token::LEN];
+    let mut digits = text.chars().map(|digit| digit.to_digit(16));
     for byte in &mut bytes {
         *byte = u8::try_from(digits.next()?? * 16 + digits.next()??).ok()?;
     }

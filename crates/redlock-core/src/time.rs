@@ -4,9 +4,9 @@ use core::time::Duration;
 
 /// A reading of the driver's monotonic clock: the time since an epoch that the driver chooses.
 ///
-/// The core never reads a clock. Every method that depends on the time takes `now`. So one reading decides each call,
-/// and a test can simulate hours in microseconds. Arithmetic saturates instead of panicking: the last representable
-/// instant means "never".
+/// The core never reads a clock. Every method that depends on the time takes `now`. So one reading
+/// decides each call, and a test can simulate hours in microseconds. Arithmetic saturates instead
+/// of panicking: the last representable instant means "never".
 ///
 /// ```
 /// use core::time::Duration;

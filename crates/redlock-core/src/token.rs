@@ -5,11 +5,12 @@ use core::num::{NonZeroU64, TryFromIntError};
 
 /// The value that marks a key as ours: 20 bytes, sent as 40 lower-case hexadecimal characters.
 ///
-/// Every attempt to acquire has a token of its own. With one token for several attempts, a delayed delete of the first
-/// attempt could delete the key of the second. Then another client could acquire the lease while the second attempt
-/// counts as held.
+/// Every attempt to acquire has a token of its own. With one token for several attempts, a delayed
+/// delete of the first attempt could delete the key of the second. Then another client could
+/// acquire the lease while the second attempt counts as held.
 ///
-/// `Debug` shows only the last two bytes, because a client that knows the token can release the lease.
+/// `Debug` shows only the last two bytes, because a client that knows the token can release the
+/// lease.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token([u8; Self::LEN]);
 
@@ -17,8 +18,9 @@ impl Token {
     /// The length in bytes: 160 bits, as in the Redlock description.
     pub const LEN: usize = 20;
 
-    /// Creates a token from these bytes, which must come from a cryptographic random source. The machine derives the
-    /// token of each attempt from one such base with [`for_attempt`](Self::for_attempt).
+    /// Creates a token from these bytes, which must come from a cryptographic random source. The
+    /// machine derives the token of each attempt from one such base with
+    /// [`for_attempt`](Self::for_attempt).
     #[must_use]
     pub const fn from_bytes(bytes: [u8; Self::LEN]) -> Self {
         Self(bytes)
@@ -30,11 +32,11 @@ impl Token {
         &self.0
     }
 
-    /// Returns the token of attempt number `attempt`, with `self` as the random base. The number is added to the last
-    /// four bytes and wraps around.
+    /// Returns the token of attempt number `attempt`, with `self` as the random base. The number is
+    /// added to the last four bytes and wraps around.
     ///
-    /// Different attempts from one base never share a token. Attempts from two bases can do so only if the first 128
-    /// bits of the bases are equal.
+    /// Different attempts from one base never share a token. Attempts from two bases can do so only
+    /// if the first 128 bits of the bases are equal.
     #[must_use]
     pub const fn for_attempt(mut self, attempt: u32) -> Self {
         let [.., a, b, c, d] = self.0;
@@ -50,8 +52,8 @@ impl Token {
 
     /// Returns the value that a delayed release leaves in place of this token.
     ///
-    /// Attempts differ only in the last four bytes, so none has this value. The first eight bytes stay, because a driver
-    /// may name the client in them.
+    /// Attempts differ only in the last four bytes, so none has this value. The first eight bytes
+    /// stay, because a driver may name the client in them.
     pub(crate) const fn replacement(mut self) -> Self {
         self.0[Self::LEN - 5] ^= 0xff;
         self
@@ -117,13 +119,15 @@ impl fmt::Debug for TokenHex {
     }
 }
 
-/// A number that grows with every acquisition of a fenced lease, for the protected resource to check.
+/// A number that grows with every acquisition of a fenced lease, for the protected resource to
+/// check.
 ///
-/// A lease can end before its holder notices: the process was paused, the machine was suspended, or a clock jumped. A
-/// resource stays safe even then if it remembers the highest fencing token that it has seen, and refuses lower ones.
+/// A lease can end before its holder notices: the process was paused, the machine was suspended, or
+/// a clock jumped. A resource stays safe even then if it remembers the highest fencing token that
+/// it has seen, and refuses lower ones.
 ///
-/// Each node counts beside its lock, and the token is the number that a majority of the nodes gave. Tokens strictly
-/// increase as long as the nodes keep their data.
+/// Each node counts beside its lock, and the token is the number that a majority of the nodes gave.
+/// Tokens strictly increase as long as the nodes keep their data.
 ///
 /// ```
 /// use redlock_core::FencingToken;
@@ -138,7 +142,8 @@ impl fmt::Debug for TokenHex {
 pub struct FencingToken(NonZeroU64);
 
 impl FencingToken {
-    /// Creates the fencing token with this number. Returns `None` for zero, which no acquisition gets.
+    /// Creates the fencing token with this number. Returns `None` for zero, which no acquisition
+    /// gets.
     #[must_use]
     pub const fn new(number: u64) -> Option<Self> {
         match NonZeroU64::new(number) {
@@ -154,8 +159,8 @@ impl FencingToken {
     }
 }
 
-/// Converts a token for a `BIGINT` column. The tokens of Redis and etcd always fit. Only [`FencingToken::new`] and a
-/// transport of your own can make one that does not.
+/// Converts a token for a `BIGINT` column. The tokens of Redis and etcd always fit. Only
+/// [`FencingToken::new`] and a transport of your own can make one that does not.
 impl TryFrom<FencingToken> for i64 {
     type Error = TryFromIntError;
 

@@ -1,4 +1,5 @@
-//! Says why a node has failed. Code decides by the fields of a cause, and its text is only displayed.
+//! Says why a node has failed. Code decides by the fields of a cause, and its text is only
+//! displayed.
 
 mod place;
 mod problem;
@@ -31,8 +32,8 @@ pub struct Cause {
 pub enum CauseKind {
     /// No connection: no server listens, the host is unknown, or the network is unreachable.
     Unreachable,
-    /// The server was reached but did not accept the connection: wrong password, wrong user, a TLS failure, or an
-    /// unsupported protocol.
+    /// The server was reached but did not accept the connection: wrong password, wrong user, a TLS
+    /// failure, or an unsupported protocol.
     Rejected,
     /// The connection broke before the reply came.
     Disconnected,
@@ -49,16 +50,17 @@ pub enum CauseKind {
     /// The node may have forgotten leases that it granted, and gives no votes for a while: see
     /// [`ConfigBuilder::restart_guard`](crate::ConfigBuilder::restart_guard). Nothing was sent.
     Quarantined,
-    /// The server refuses scripts and has no command that compares and deletes, so a lease could not be released. It
-    /// was not acquired. The detail is the server's error.
+    /// The server refuses scripts and has no command that compares and deletes, so a lease could
+    /// not be released. It was not acquired. The detail is the server's error.
     NoScripts,
-    /// The node has granted the key or its extension, but that cannot count towards the majority. The detail says why.
+    /// The node has granted the key or its extension, but that cannot count towards the majority.
+    /// The detail says why.
     NotCounted,
-    /// Fewer replicas than [`ConfigBuilder::replicas`](crate::ConfigBuilder::replicas) asks for have confirmed the
-    /// command, or the server cannot tell. The detail says which.
+    /// Fewer replicas than [`ConfigBuilder::replicas`](crate::ConfigBuilder::replicas) asks for
+    /// have confirmed the command, or the server cannot tell. The detail says which.
     NotReplicated,
-    /// The connection was idle, and turned out to be dead when it was used again. An attempt to acquire that fails for
-    /// this reason is repeated once, within its operation timeout.
+    /// The connection was idle, and turned out to be dead when it was used again. An attempt to
+    /// acquire that fails for this reason is repeated once, within its operation timeout.
     Stale,
 }
 
@@ -77,7 +79,8 @@ impl Cause {
         }
     }
 
-    /// Creates a cause with a text that says more, and makes the text [`printable`]. It must not contain credentials.
+    /// Creates a cause with a text that says more, and makes the text [`printable`]. It must not
+    /// contain credentials.
     ///
     /// Pass the error of a server or a library as it is, because known errors are recognised here.
     #[must_use]
@@ -140,27 +143,35 @@ impl Cause {
         Self::new(kind).restated(kind, text)
     }
 
-    /// Joins the causes of all servers that were asked. The fields are those of the most specific one.
+    /// Joins the causes of all servers that were asked. The fields are those of the most specific
+    /// one.
     pub fn join(party: Party, failures: &[(Arc<str>, Self)]) -> Self {
         let mut all: Vec<_> = failures
             .iter()
             .map(|(name, it)| it.clone().at(party, name))
             .collect();
         all.dedup();
-        let is_common = |kind: &CauseKind| all.iter().all(|it| it.kind == *kind);
-        let kind = [CauseKind::Rejected, CauseKind::Server]
-            .into_iter()
-            .find(is_common);
-        let kind = kind.unwrap_or(CauseKind::Unreachable);
-        let first = all
-            .iter()
-            .min_by_key(|it| it.problem)
-            .cloned()
-            .unwrap_or_else(|| Self::new(kind));
+
+        // A kind stands for the whole group only if every server has failed in that way.
+        let all_are = |kind| all.iter().all(|cause| cause.kind == kind);
+        let kind = if all_are(CauseKind::Rejected) {
+            CauseKind::Rejected
+        } else if all_are(CauseKind::Server) {
+            CauseKind::Server
+        } else {
+            CauseKind::Unreachable
+        };
+
+        // The more specific a problem is, the earlier it sorts.
+        let most_specific = match all.iter().min_by_key(|cause| cause.problem) {
+            Some(cause) => cause.clone(),
+            None => Self::new(kind),
+        };
+
         let text = all.iter().map(Self::brief).collect::<Vec<_>>().join("; ");
         Self {
             is_timeout: all.iter().any(Self::is_timeout),
-            ..first.restated(kind, text)
+            ..most_specific.restated(kind, text)
         }
     }
 
@@ -225,12 +236,15 @@ impl Cause {
             (Party::Server, Party::Shard) => "shard",
             _ => return self,
         };
+
         let text = match self.code() {
             // The detail of a server's error begins with its code.
             Some(_) => format!("{} ({role} {address})", self.brief()),
+            // A timeout without a detail has nothing to add to its kind.
             None if self == Self::new(CauseKind::Timeout) => format!("{role} {address}"),
             None => format!("{role} {address}: {}", self.brief()),
         };
+
         Self {
             party,
             ..self.restated(self.kind, text)
@@ -257,6 +271,7 @@ impl fmt::Display for Cause {
                 "the server does not allow scripts, without which a lease can be neither extended nor given back"
             }
         };
+
         match &self.detail {
             Some(detail) => write!(f, "{kind}: {detail}"),
             None => f.write_str(kind),

@@ -6,7 +6,8 @@ use core::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Party {
-    /// This process, which has asked no server: it lacks credentials, a runtime, or a resource of the system.
+    /// This process, which has asked no server: it lacks credentials, a runtime, or a resource of
+    /// the system.
     Client,
     /// The server of the node, if the cause names no other.
     Server,

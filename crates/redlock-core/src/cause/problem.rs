@@ -1,4 +1,5 @@
-//! Names the failures that code tells apart, and recognises them in the errors of servers and libraries.
+//! Names the failures that code tells apart, and recognises them in the errors of servers and
+//! libraries.
 
 use super::{Cause, CauseKind};
 
@@ -15,11 +16,13 @@ macro_rules! problems {
     };
 }
 
-// In brackets are words in the errors of others, and the first row that matches counts. After the arrow is our own sentence,
-// which is only displayed. The problems of this process come first. The others follow from the most specific to the least.
+// In brackets are words in the errors of others, and the first row that matches counts. After the
+// arrow is our own sentence, which is only displayed. The problems of this process come first. The
+// others follow from the most specific to the least.
 //
-// The types of rustls are not at hand, because a program can turn on TLS in the `redis` crate without our dependency on it.
-// A locale can change the words of the system, so no held lease may depend on them.
+// The types of rustls are not at hand, because a program can turn on TLS in the `redis` crate
+// without our dependency on it. A locale can change the words of the system, so no held lease may
+// depend on them.
 problems! {
     /// No async runtime is running.
     NoRuntime => "no async runtime is running, or it has stopped",
@@ -134,13 +137,14 @@ impl Problem {
         } else {
             CauseKind::Unreachable
         };
+
         let (_, _, text) = TABLE[self as usize];
-        if text.is_empty() {
+        let cause = if text.is_empty() {
             Cause::new(kind)
         } else {
             Cause::described(kind, text)
-        }
-        .with_problem(self)
+        };
+        cause.with_problem(self)
     }
 
     /// Whether the user lacks an ACL permission.
@@ -162,10 +166,20 @@ impl Problem {
         // In a script, the first text is from Redis up to 7, the second from later servers.
         let is_forbidden = text.starts_with("NOPERM")
             || has(&["user executing the script", "ACL failure in script"]);
-        match text.split(' ').next().unwrap_or_default() {
-            _ if is_forbidden && has(&[" access "]) => Self::ForbiddenKey,
-            _ if is_forbidden => Self::ForbiddenCommand,
-            // From the scripts for fencing tokens, whose replies are released formats, and from `INCR` in them.
+
+        if is_forbidden {
+            let is_about_key = text.contains(" access ");
+            return if is_about_key {
+                Self::ForbiddenKey
+            } else {
+                Self::ForbiddenCommand
+            };
+        }
+
+        let code = text.split(' ').next().unwrap_or_default();
+        match code {
+            // From the scripts for fencing tokens, whose replies are released formats, and from
+            // `INCR` in them.
             "ERR" if has(&["fencing counter", "not an integer", "overflow"]) => Self::NoCounter,
             // `unknown command 'EVALSHA'`, or the text of a hosted server.
             "ERR" if has(&["EVAL"]) => Self::NoEval,

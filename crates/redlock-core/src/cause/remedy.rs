@@ -11,10 +11,12 @@ impl Cause {
         if self.kind == CauseKind::NoScripts {
             return Some(SCRIPTS_REMEDY);
         }
+
         // The server sends this and closes the connection, so it comes with several kinds.
         if self.problem == Problem::MaxClients {
             return Some("the server takes no more connections: raise maxclients, or close some");
         }
+
         Some(match self.code()? {
             "READONLY" => "name the primary instead of this replica",
             "LOADING" => "wait until the server has read its data",
@@ -73,41 +75,45 @@ impl Cause {
         }
     }
 
-    /// Returns what to do about any cause that has only one likely reason. For our own crates, and not part of the API.
+    /// Returns what to do about any cause that has only one likely reason. For our own crates, and
+    /// not part of the API.
     #[doc(hidden)]
     #[must_use]
     pub fn advice(&self) -> Option<&'static str> {
-        Some(
-            match (self.problem, self.step.filter(|_| self.is_timeout)) {
-                _ if self.remedy().is_some() => return self.remedy(),
-                (Problem::WrongUrl | Problem::NoDatabase, _) => "correct the URL",
-                (Problem::NoCredentials, _) => "check where the password comes from",
-                (Problem::NoThread, _) => {
-                    "raise the limit on processes and threads (pids.max, ulimit -u)"
-                }
-                (Problem::NoDescriptor, _) => "raise the limit on open files (ulimit -n)",
-                (Problem::NoPort, _) => {
-                    "open fewer connections from this machine, or widen its range of ports"
-                }
-                (Problem::NoHost, _) => {
-                    "set cluster-announce-hostname on that member, or cluster-preferred-endpoint-type ip on all"
-                }
-                (Problem::AwaitsReplicas, _) => {
-                    "check that the primary has enough replicas (INFO replication)"
-                }
-                (Problem::NotPrimary, _) => "wait until the sentinels name a primary",
-                (_, Some(ConnectStep::Provider)) => {
-                    "check where the password and the certificates come from"
-                }
-                (_, Some(ConnectStep::LookUp)) => {
-                    "check the resolver and its search domains; a host name that ends with a dot skips them"
-                }
-                (_, Some(ConnectStep::Tls)) => {
-                    "check that the server is not overloaded, and that this port speaks TLS, which `redlock check` finds out"
-                }
-                _ => return None,
-            },
-        )
+        if let Some(remedy) = self.remedy() {
+            return Some(remedy);
+        }
+
+        let timed_out_step = if self.is_timeout { self.step } else { None };
+        let advice = match (self.problem, timed_out_step) {
+            (Problem::WrongUrl | Problem::NoDatabase, _) => "correct the URL",
+            (Problem::NoCredentials, _) => "check where the password comes from",
+            (Problem::NoThread, _) => {
+                "raise the limit on processes and threads (pids.max, ulimit -u)"
+            }
+            (Problem::NoDescriptor, _) => "raise the limit on open files (ulimit -n)",
+            (Problem::NoPort, _) => {
+                "open fewer connections from this machine, or widen its range of ports"
+            }
+            (Problem::NoHost, _) => {
+                "set cluster-announce-hostname on that member, or cluster-preferred-endpoint-type ip on all"
+            }
+            (Problem::AwaitsReplicas, _) => {
+                "check that the primary has enough replicas (INFO replication)"
+            }
+            (Problem::NotPrimary, _) => "wait until the sentinels name a primary",
+            (_, Some(ConnectStep::Provider)) => {
+                "check where the password and the certificates come from"
+            }
+            (_, Some(ConnectStep::LookUp)) => {
+                "check the resolver and its search domains; a host name that ends with a dot skips them"
+            }
+            (_, Some(ConnectStep::Tls)) => {
+                "check that the server is not overloaded, and that this port speaks TLS, which `redlock check` finds out"
+            }
+            _ => return None,
+        };
+        Some(advice)
     }
 }
 

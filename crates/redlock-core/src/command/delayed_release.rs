@@ -6,11 +6,11 @@ use crate::config::Ttl;
 use crate::time::Instant;
 use crate::token::Token;
 
-/// A release before the end of [`hold_at_least`](crate::ConfigBuilder::hold_at_least). The keys stay until then, with
-/// another token, so that a late renewal cannot change their ttl.
+/// A release before the end of [`hold_at_least`](crate::ConfigBuilder::hold_at_least). The keys
+/// stay until then, with another token, so that a late renewal cannot change their ttl.
 ///
-/// [`LeaseMachine::delayed_release`](crate::LeaseMachine::delayed_release) returns it for a command, and
-/// [`script::DELAYED_RELEASE`](crate::script::DELAYED_RELEASE) carries it out.
+/// [`LeaseMachine::delayed_release`](crate::LeaseMachine::delayed_release) returns it for a
+/// command, and [`script::DELAYED_RELEASE`](crate::script::DELAYED_RELEASE) carries it out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct DelayedRelease {
@@ -27,7 +27,8 @@ impl DelayedRelease {
         Self { replacement, until }
     }
 
-    /// Returns the time that is left at `now`, rounded up. Returns `None` if it is over: then send a delete instead.
+    /// Returns the time that is left at `now`, rounded up. Returns `None` if it is over: then send
+    /// a delete instead.
     #[must_use]
     pub fn ttl(&self, now: Instant) -> Option<Ttl> {
         let left = self

@@ -12,7 +12,8 @@ pub enum ErrorClass {
     WrongKey,
     /// The password is wrong, or a script cannot be ended. Waiting does not help.
     Lasting,
-    /// The server is at its `maxmemory`. Keys that expire may make room, but an immediate repetition fails too.
+    /// The server is at its `maxmemory`. Keys that expire may make room, but an immediate
+    /// repetition fails too.
     OutOfMemory,
     /// The server serves neither reads nor writes at the moment.
     Unavailable,
@@ -24,7 +25,8 @@ pub enum ErrorClass {
     Replica,
     /// The login has expired. Another connection logs in again.
     NoLogin,
-    /// `ERR`, whose meaning is in its text. Servers and proxies use it for a command that they do not have.
+    /// `ERR`, whose meaning is in its text. Servers and proxies use it for a command that they do
+    /// not have.
     Generic,
     /// The code is unknown.
     Other,
@@ -41,14 +43,14 @@ impl ErrorClass {
 /// Whether a command may have written before its error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Written {
-    /// The server refuses a command before it runs, or a script before its first write: the state that the code
-    /// reports cannot change while a script runs.
+    /// The server refuses a command before it runs, or a script before its first write: the state
+    /// that the code reports cannot change while a script runs.
     Never,
     OnlyByScript,
     Maybe,
 }
 
-/// Looks up an error code.
+/// Returns the class of an error code, and whether the failed command may have written data.
 pub(super) fn meaning(code: &str) -> (ErrorClass, Written) {
     match code {
         "NOSCRIPT" => (ErrorClass::NoScript, Written::Never),

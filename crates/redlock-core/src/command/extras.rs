@@ -5,16 +5,17 @@ use core::slice;
 
 use super::Command;
 
-/// What a node needs to execute a [`Command`], besides its fields. Of a lease on one resource without
-/// [proposals](Self::proposal), the command says everything.
+/// What a node needs to execute a [`Command`], besides its fields. Of a lease on one resource
+/// without [proposals](Self::proposal), the command says everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct CommandExtras {
     /// The number that a fenced acquire proposes to the counter of the node. Send the command with
     /// [`script::FENCED_ACQUIRE_WITH_PROPOSAL`](crate::script::FENCED_ACQUIRE_WITH_PROPOSAL) then.
     pub proposal: Option<u64>,
-    /// The keys of a lease on several resources, the first of which is [`Command::key`]. Send the command with the script
-    /// that does the same with all of them: [`script::SET_ALL_NX_PX`](crate::script::SET_ALL_NX_PX),
+    /// The keys of a lease on several resources, the first of which is [`Command::key`]. Send the
+    /// command with the script that does the same with all of them:
+    /// [`script::SET_ALL_NX_PX`](crate::script::SET_ALL_NX_PX),
     /// [`FENCED_ACQUIRE_ALL`](crate::script::FENCED_ACQUIRE_ALL),
     /// [`COMPARE_AND_DELETE_ALL`](crate::script::COMPARE_AND_DELETE_ALL) or
     /// [`COMPARE_AND_PEXPIRE_ALL`](crate::script::COMPARE_AND_PEXPIRE_ALL).

@@ -6,8 +6,8 @@ use crate::cause::Cause;
 
 /// Replaces the reply of a command that got no usable one.
 ///
-/// Both variants count as "no" for the quorum. But after [`Unknown`](Self::Unknown) our key may be at the node, now or
-/// a little later. In case of doubt, use `Unknown`.
+/// Both variants count as "no" for the quorum. But after [`Unknown`](Self::Unknown) our key may be
+/// at the node, now or a little later. In case of doubt, use `Unknown`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Fault {

@@ -7,8 +7,9 @@ use crate::id::{CommandId, NodeId};
 use crate::time::Instant;
 use crate::token::Token;
 
-/// One command to one node. The driver sends it and passes the reply, with the same [`id`](Self::id), to
-/// [`LeaseMachine::handle_reply`](crate::LeaseMachine::handle_reply). Some need [extras](crate::LeaseMachine::extras).
+/// One command to one node. The driver sends it and passes the reply, with the same
+/// [`id`](Self::id), to [`LeaseMachine::handle_reply`](crate::LeaseMachine::handle_reply). Some
+/// need [extras](crate::LeaseMachine::extras).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[expect(
     clippy::exhaustive_structs,
@@ -19,7 +20,8 @@ pub struct Command {
     pub id: CommandId,
     /// The node to send it to.
     pub node: NodeId,
-    /// When the machine stops waiting for the reply. Pass on a later reply too: it shows whether a key was left behind.
+    /// When the machine stops waiting for the reply. Pass on a later reply too: it shows whether a
+    /// key was left behind.
     pub deadline: Instant,
     /// The lock's key.
     pub key: Arc<str>,
@@ -131,10 +133,8 @@ mod tests {
 
     #[test]
     fn each_intent_acquires_or_deletes_or_extends() {
-        let (token, ttl) = (
-            Token::from_bytes([7; Token::LEN]),
-            Ttl::from_millis(1_000).unwrap(),
-        );
+        let token = Token::from_bytes([7; Token::LEN]);
+        let ttl = Ttl::from_millis(1_000).unwrap();
         for (intent, acquires, deletes) in [
             (Intent::SetNxPx { token, ttl }, true, false),
             (

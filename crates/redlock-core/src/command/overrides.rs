@@ -2,11 +2,11 @@
 
 use crate::token::{FencingToken, Token};
 
-/// What a node must do in place of an acquire, with the keys, token and ttl of that command. For our own crates, and not
-/// part of the API.
+/// What a node must do in place of an acquire, with the keys, token and ttl of that command. For
+/// our own crates, and not part of the API.
 ///
-/// `Intent` and `Output` cannot grow, because programs match on all of their variants. A machine has such commands only
-/// if its driver has asked for shared fencing or a take-over.
+/// `Intent` and `Output` cannot grow, because programs match on all of their variants. A machine
+/// has such commands only if its driver has asked for shared fencing or a take-over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(
     clippy::exhaustive_enums,

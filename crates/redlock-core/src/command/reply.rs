@@ -81,8 +81,8 @@ impl ServerError {
 
     /// Converts the error into a fault, for a command with this intent.
     ///
-    /// Only the code decides. Codes with which a server refuses a command before it runs mean "not executed". An error
-    /// inside a script may follow a write, and Redis does not undo writes.
+    /// Only the code decides. Codes with which a server refuses a command before it runs mean "not
+    /// executed". An error inside a script may follow a write, and Redis does not undo writes.
     #[must_use]
     pub fn into_fault(self, intent: &Intent) -> Fault {
         self.into_fault_of(intent.kind())
@@ -127,8 +127,8 @@ pub enum Vote {
 
 /// Interprets the reply to a command with this intent.
 ///
-/// Every reply is accepted. One that is not exactly the intent's yes or no is a fault with unknown outcome, never a
-/// yes.
+/// Every reply is accepted. One that is not exactly the intent's yes or no is a fault with unknown
+/// outcome, never a yes.
 ///
 /// ```
 /// use redlock_core::{Intent, Reply, Token, Ttl, Vote, interpret};
@@ -167,22 +167,22 @@ pub(crate) fn interpret_kind(kind: Kind, reply: Result<Reply, Fault>) -> Vote {
             Err(fault) => Err(fault),
         },
     };
-    Vote::Fault(match reply {
-        Ok(Reply::Error(error)) => error.into_fault_of(kind),
+
+    match reply {
+        Ok(Reply::Error(error)) => Vote::Fault(error.into_fault_of(kind)),
         // Kvrocks and Garnet send the status that a script returns as a text.
-        Ok(Reply::Text(text)) if kind == Kind::SetNxPx && *text == *b"OK" => {
-            return Vote::Yes(None);
-        }
+        Ok(Reply::Text(text)) if kind == Kind::SetNxPx && *text == *b"OK" => Vote::Yes(None),
         Ok(reply) => {
             let detail = format!("{} to {}", type_name(&reply), kind.name());
-            Fault::Unknown(Cause::described(CauseKind::UnexpectedReply, detail))
+            let cause = Cause::described(CauseKind::UnexpectedReply, detail);
+            Vote::Fault(Fault::Unknown(cause))
         }
-        Err(fault) => fault,
-    })
+        Err(fault) => Vote::Fault(fault),
+    }
 }
 
-/// Reads the counter from a text or an integer. A text must be plain decimal digits, because the result of `INCR` has
-/// no sign, no space and no leading zero.
+/// Reads the counter from a text or an integer. A text must be plain decimal digits, because the
+/// result of `INCR` has no sign, no space and no leading zero.
 fn fencing_token(reply: &Reply) -> Option<FencingToken> {
     match reply {
         Reply::Int(number) => FencingToken::new(u64::try_from(*number).ok()?),

@@ -1,8 +1,8 @@
 //! Contains the Lua scripts that carry out the intents.
 //!
-//! Redis runs a script as one step, but does not undo the writes of a script that fails. So each script does everything
-//! that can fail before its first write, provided that the user may call all of its commands. The scripts use only the
-//! keys that they are given.
+//! Redis runs a script as one step, but does not undo the writes of a script that fails. So each
+//! script does everything that can fail before its first write, provided that the user may call all
+//! of its commands. The scripts use only the keys that they are given.
 
 /// Reads the counter at the last key into `counter`, and `ARGV[3]` into `number`.
 macro_rules! read_counter {
@@ -17,7 +17,8 @@ end
     };
 }
 
-/// Raises the counter at the last key to `ARGV[3]`, or by 1 if it has reached that. Its new value is then `number`.
+/// Raises the counter at the last key to `ARGV[3]`, or by 1 if it has reached that. Its new value
+/// is then `number`.
 macro_rules! raise_counter {
     () => {
         concat!(
@@ -37,18 +38,19 @@ redis.call('SET', fence, number)
 
 /// Sets the lock if it is free. `KEYS[1]` lock, `ARGV[1]` token, `ARGV[2]` ttl in milliseconds.
 ///
-/// The reply is that of `SET` with `NX` and `PX`, errors included. The first acquire goes by this script, so that it
-/// fails if the server refuses scripts.
+/// The reply is that of `SET` with `NX` and `PX`, errors included. The first acquire goes by this
+/// script, so that it fails if the server refuses scripts.
 pub const SET_NX_PX: &str = "\
 return redis.pcall('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2])
 ";
 
-/// Sets the lock if it is free, and increments the fencing counter. `KEYS[1]` lock, `KEYS[2]` counter, `ARGV[1]` token,
-/// `ARGV[2]` ttl in milliseconds.
+/// Sets the lock if it is free, and increments the fencing counter. `KEYS[1]` lock, `KEYS[2]`
+/// counter, `ARGV[1]` token, `ARGV[2]` ttl in milliseconds.
 ///
-/// The reply is 0 if the lock is taken, otherwise the counter's new value as text: Lua numbers are doubles and lose
-/// digits above 2^53. If the counter is not a number, or is at its maximum, `INCR` fails before the lock is set. A
-/// negative counter is refused, because a fencing token is positive.
+/// The reply is 0 if the lock is taken, otherwise the counter's new value as text: Lua numbers are
+/// doubles and lose digits above 2^53. If the counter is not a number, or is at its maximum, `INCR`
+/// fails before the lock is set. A negative counter is refused, because a fencing token is
+/// positive.
 pub const FENCED_ACQUIRE: &str = "\
 if redis.call('EXISTS', KEYS[1]) == 1 then return 0 end
 local counter = redis.call('GET', KEYS[2])
@@ -60,15 +62,16 @@ redis.call('PSETEX', KEYS[1], ARGV[2], ARGV[1])
 return redis.call('GET', KEYS[2])
 ";
 
-/// Sets the lock if it is free, and raises the fencing counter to a proposed number. `KEYS[1]` lock, `KEYS[2]` counter,
-/// `ARGV[1]` token, `ARGV[2]` ttl in milliseconds, `ARGV[3]` proposal.
+/// Sets the lock if it is free, and raises the fencing counter to a proposed number. `KEYS[1]`
+/// lock, `KEYS[2]` counter, `ARGV[1]` token, `ARGV[2]` ttl in milliseconds, `ARGV[3]` proposal.
 ///
-/// The reply is 0 if the lock is taken, otherwise the counter's new value as text: the proposal, or the next number if
-/// the counter has reached the proposal. The counter is the one of [`FENCED_ACQUIRE`], so both scripts can be used in
-/// turn.
+/// The reply is 0 if the lock is taken, otherwise the counter's new value as text: the proposal, or
+/// the next number if the counter has reached the proposal. The counter is the one of
+/// [`FENCED_ACQUIRE`], so both scripts can be used in turn.
 ///
-/// Numbers are compared as text, which is faster than Lua's doubles and loses no digits. A double is needed only to add
-/// 1, and is exact below 2^53. So larger numbers are refused before the first write.
+/// Numbers are compared as text, which is faster than Lua's doubles and loses no digits. A double
+/// is needed only to add 1, and is exact below 2^53. So larger numbers are refused before the first
+/// write.
 pub const FENCED_ACQUIRE_WITH_PROPOSAL: &str = concat!(
     "if redis.call('EXISTS', KEYS[1]) == 1 then return 0 end\n",
     raise_counter!(),
@@ -78,15 +81,15 @@ return number
 "
 );
 
-/// Deletes the lock if it holds the token. `KEYS[1]` lock, `ARGV[1]` token. The reply is 1 if the key was deleted,
-/// otherwise 0.
+/// Deletes the lock if it holds the token. `KEYS[1]` lock, `ARGV[1]` token. The reply is 1 if the
+/// key was deleted, otherwise 0.
 pub const COMPARE_AND_DELETE: &str = "\
 if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end
 return 0
 ";
 
-/// Sets the ttl of the lock if it holds the token. `KEYS[1]` lock, `ARGV[1]` token, `ARGV[2]` ttl in milliseconds. The
-/// reply is 1 if the ttl was set, otherwise 0.
+/// Sets the ttl of the lock if it holds the token. `KEYS[1]` lock, `ARGV[1]` token, `ARGV[2]` ttl
+/// in milliseconds. The reply is 1 if the ttl was set, otherwise 0.
 pub const COMPARE_AND_PEXPIRE: &str = "\
 if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('PEXPIRE', KEYS[1], ARGV[2]) end
 return 0
@@ -94,7 +97,8 @@ return 0
 
 /// Sets all keys if all are free. `KEYS` locks, `ARGV[1]` token, `ARGV[2]` ttl in milliseconds.
 ///
-/// The reply is `OK`, or an array with the number of the first key that is taken, counted from 1. Then nothing was set.
+/// The reply is `OK`, or an array with the number of the first key that is taken, counted from 1.
+/// Then nothing was set.
 pub const SET_ALL_NX_PX: &str = "\
 for i, key in ipairs(KEYS) do
   if redis.call('EXISTS', key) == 1 then return {i} end
@@ -103,11 +107,11 @@ for _, key in ipairs(KEYS) do redis.call('PSETEX', key, ARGV[2], ARGV[1]) end
 return redis.status_reply('OK')
 ";
 
-/// Sets all keys if all are free, and raises the fencing counter to a proposed number. `KEYS` locks and the counter behind
-/// them, `ARGV[1]` token, `ARGV[2]` ttl in milliseconds, `ARGV[3]` proposal.
+/// Sets all keys if all are free, and raises the fencing counter to a proposed number. `KEYS` locks
+/// and the counter behind them, `ARGV[1]` token, `ARGV[2]` ttl in milliseconds, `ARGV[3]` proposal.
 ///
-/// The reply is the new value of the counter, as of [`FENCED_ACQUIRE_WITH_PROPOSAL`], or an array with the number of the
-/// first key that is taken.
+/// The reply is the new value of the counter, as of [`FENCED_ACQUIRE_WITH_PROPOSAL`], or an array
+/// with the number of the first key that is taken.
 pub const FENCED_ACQUIRE_ALL: &str = concat!(
     "\
 for i = 1, #KEYS - 1 do
@@ -121,9 +125,11 @@ return number
 "
 );
 
-/// Deletes each key that holds the token. `KEYS` locks, `ARGV[1]` token. The reply is 1 if all were deleted, otherwise 0.
+/// Deletes each key that holds the token. `KEYS` locks, `ARGV[1]` token. The reply is 1 if all were
+/// deleted, otherwise 0.
 ///
-/// A value of another type is a key that does not hold the token. So it does not keep the others from being deleted.
+/// A value of another type is a key that does not hold the token. So it does not keep the others
+/// from being deleted.
 pub const COMPARE_AND_DELETE_ALL: &str = "\
 local all = 1
 for _, key in ipairs(KEYS) do
@@ -132,8 +138,8 @@ end
 return all
 ";
 
-/// Sets the ttl of all keys if all hold the token. `KEYS` locks, `ARGV[1]` token, `ARGV[2]` ttl in milliseconds. The reply
-/// is 1 if the ttls were set, otherwise 0.
+/// Sets the ttl of all keys if all hold the token. `KEYS` locks, `ARGV[1]` token, `ARGV[2]` ttl in
+/// milliseconds. The reply is 1 if the ttls were set, otherwise 0.
 ///
 /// It checks each `PEXPIRE`, because on Kvrocks a key can expire while a script runs.
 pub const COMPARE_AND_PEXPIRE_ALL: &str = "\
@@ -146,12 +152,13 @@ end
 return 1
 ";
 
-/// Gives each key that holds the token another value and a new ttl: see [`DelayedRelease`](crate::DelayedRelease). `KEYS`
-/// one or more locks, `ARGV[1]` token, `ARGV[2]` ttl in milliseconds, `ARGV[3]` replacement.
+/// Gives each key that holds the token another value and a new ttl: see
+/// [`DelayedRelease`](crate::DelayedRelease). `KEYS` one or more locks, `ARGV[1]` token, `ARGV[2]`
+/// ttl in milliseconds, `ARGV[3]` replacement.
 ///
-/// The reply is 1 if all keys hold the replacement afterwards, otherwise 0. A key that held it before keeps its ttl, so
-/// the script can be repeated. `PEXPIRE` comes first because a server that is out of memory refuses `SET` as the first
-/// write of a script.
+/// The reply is 1 if all keys hold the replacement afterwards, otherwise 0. A key that held it
+/// before keeps its ttl, so the script can be repeated. `PEXPIRE` comes first because a server that
+/// is out of memory refuses `SET` as the first write of a script.
 pub const DELAYED_RELEASE: &str = "\
 local all = 1
 for _, key in ipairs(KEYS) do
@@ -166,8 +173,9 @@ end
 return all
 ";
 
-/// Raises the fencing counter to at least a number, if all keys hold the token. Keys and arguments are those of
-/// [`FENCED_ACQUIRE_ALL`]; the ttl is not used. The reply is 1 if all keys hold the token, otherwise 0.
+/// Raises the fencing counter to at least a number, if all keys hold the token. Keys and arguments
+/// are those of [`FENCED_ACQUIRE_ALL`]; the ttl is not used. The reply is 1 if all keys hold the
+/// token, otherwise 0.
 ///
 /// It writes also if the counter is large enough, so that a `WAIT` behind it covers the number.
 #[doc(hidden)]
@@ -185,8 +193,8 @@ return 1
 "
 );
 
-/// Sets the lock if its value begins with the token of a ticket. `KEYS[1]` lock, `ARGV[1]` new token, `ARGV[2]` ttl in
-/// milliseconds, `ARGV[3]` token of the ticket. The reply is `OK` or nil.
+/// Sets the lock if its value begins with the token of a ticket. `KEYS[1]` lock, `ARGV[1]` new
+/// token, `ARGV[2]` ttl in milliseconds, `ARGV[3]` token of the ticket. The reply is `OK` or nil.
 #[doc(hidden)]
 pub const TAKE_OVER: &str = "\
 local value = redis.pcall('GET', KEYS[1])
@@ -194,7 +202,8 @@ if type(value) ~= 'string' or string.sub(value, 1, 40) ~= ARGV[3] then return fa
 return redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
 ";
 
-/// Does what [`FENCED_ACQUIRE_WITH_PROPOSAL`] does, if the value of the lock begins with `ARGV[4]`, the token of a ticket.
+/// Does what [`FENCED_ACQUIRE_WITH_PROPOSAL`] does, if the value of the lock begins with `ARGV[4]`,
+/// the token of a ticket.
 #[doc(hidden)]
 pub const FENCED_TAKE_OVER: &str = concat!(
     "\

@@ -57,40 +57,41 @@ impl ConfigBuilder {
         self
     }
 
-    /// Sets how many attempts `acquire` makes, at least 1. Early attempts, made because the lease may have become free,
-    /// do not count.
+    /// Sets how many attempts `acquire` makes, at least 1. Early attempts, made because the lease
+    /// may have become free, do not count.
     pub const fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts;
         self
     }
 
-    /// Sets the pause after a failed attempt. A uniform random 0 to 50 % is added, so that contenders do not retry at
-    /// the same time. Zero means the shortest pause, 1 ms.
+    /// Sets the pause after a failed attempt. A uniform random 0 to 50 % is added, so that
+    /// contenders do not retry at the same time. Zero means the shortest pause, 1 ms.
     pub const fn retry_delay(mut self, delay: Duration) -> Self {
         self.retry_delay = delay;
         self
     }
 
-    /// Sets how much clocks may differ in speed, from 0 (included) to 1 (excluded). This part of the ttl, plus 2 ms, is
-    /// taken off the validity. The default of 0.01 covers any quartz, but not each time daemon.
+    /// Sets how much clocks may differ in speed, from 0 (included) to 1 (excluded). This part of
+    /// the ttl, plus 2 ms, is taken off the validity. The default of 0.01 covers any quartz, but
+    /// not each time daemon.
     pub const fn drift_factor(mut self, factor: f64) -> Self {
         self.drift = Drift::Given(factor);
         self
     }
 
-    /// Sets how long to wait for the replies to a command that is sent to all nodes, at least 1 ms. The default is
-    /// `min(ttl / 5, 500 ms)`.
+    /// Sets how long to wait for the replies to a command that is sent to all nodes, at least 1 ms.
+    /// The default is `min(ttl / 5, 500 ms)`.
     ///
-    /// It includes connecting, and also bounds a release. If it is too short, late replies are lost votes, and connections
-    /// are replaced.
+    /// It includes connecting, and also bounds a release. If it is too short, late replies are lost
+    /// votes, and connections are replaced.
     pub const fn operation_timeout(mut self, timeout: Duration) -> Self {
         self.operation_timeout = Some(timeout);
         self
     }
 
-    /// Renews a held lease automatically: at an interval, if this is a duration, or as [`Renewal`] says. Off by
-    /// default. The interval is at least 1 ms, and less than the ttl minus its drift. To leave time for a second try, keep
-    /// it three operation timeouts below that.
+    /// Renews a held lease automatically: at an interval, if this is a duration, or as [`Renewal`]
+    /// says. Off by default. The interval is at least 1 ms, and less than the ttl minus its drift.
+    /// To leave time for a second try, keep it three operation timeouts below that.
     ///
     /// The runtime that runs your work also sends the renewals. Work that computes for long without
     /// an `.await` needs a thread of its own, or the lease is lost. Move the lease to that thread,
@@ -100,30 +101,32 @@ impl ConfigBuilder {
         self
     }
 
-    /// Gives up the lease after this many failed renewals in a row, at least 1. By default, renewal is tried while the
-    /// lease is valid. Has no effect without [`auto_renew`](Self::auto_renew).
+    /// Gives up the lease after this many failed renewals in a row, at least 1. By default, renewal
+    /// is tried while the lease is valid. Has no effect without [`auto_renew`](Self::auto_renew).
     pub const fn renew_attempts(mut self, attempts: u32) -> Self {
         self.renew_attempts = Some(attempts);
         self
     }
 
-    /// Ends the lease this long after it was acquired, however often it was renewed. At least 1 ms. This limits how
-    /// long a hung holder can block others.
+    /// Ends the lease this long after it was acquired, however often it was renewed. At least 1 ms.
+    /// This limits how long a hung holder can block others.
     pub const fn max_hold(mut self, max_hold: Duration) -> Self {
         self.max_hold = Some(max_hold);
         self
     }
 
-    /// Keeps the resource locked until this long after the lease was acquired, also if the lease is released or dropped
-    /// before. From 1 ms to [`Ttl::MAX`](crate::Ttl::MAX). The span can be longer than the ttl.
+    /// Keeps the resource locked until this long after the lease was acquired, also if the lease is
+    /// released or dropped before. From 1 ms to [`Ttl::MAX`](crate::Ttl::MAX). The span can be
+    /// longer than the ttl.
     ///
-    /// This is for a job that runs once per interval on one of several machines. Without it, a machine whose clock is
-    /// late can run the job again after a short run.
+    /// This is for a job that runs once per interval on one of several machines. Without it, a
+    /// machine whose clock is late can run the job again after a short run.
     ///
     /// The span must also cover the time for which the other machines keep trying.
     ///
-    /// A release then gives the key the remaining time as its ttl instead of deleting it. If the release succeeds, a
-    /// majority of the nodes keeps the resource locked for that time, by their clocks. Otherwise:
+    /// A release then gives the key the remaining time as its ttl instead of deleting it. If the
+    /// release succeeds, a majority of the nodes keeps the resource locked for that time, by their
+    /// clocks. Otherwise:
     ///
     /// | the lease | the resource is locked |
     /// | --- | --- |
@@ -136,52 +139,61 @@ impl ConfigBuilder {
         self
     }
 
-    /// Lets an automatic renewal store the token again at nodes that have lost it, for example because they restarted
-    /// without data. A repair never counts towards the quorum. Off by default.
+    /// Lets an automatic renewal store the token again at nodes that have lost it, for example
+    /// because they restarted without data. A repair never counts towards the quorum. Off by
+    /// default.
     ///
-    /// It does not make such a restart safe, because the node may have voted for another client before the repair.
+    /// It does not make such a restart safe, because the node may have voted for another client
+    /// before the repair.
     pub const fn repair(mut self, repair: bool) -> Self {
         self.repair = repair;
         self
     }
 
-    /// Ignores a node for acquires if its server was started less than this long ago, because it may have forgotten
-    /// leases that it granted. Releases and extensions are still sent to it. Off by default.
+    /// Ignores a node for acquires if its server was started less than this long ago, because it
+    /// may have forgotten leases that it granted. Releases and extensions are still sent to it. Off
+    /// by default.
     ///
-    /// The guard must be at least the ttl plus its drift, for the longest ttl that *any* client of the nodes uses. Only
-    /// the ttl of this configuration can be checked. All clients must set the guard. It costs availability: after each
-    /// restart, planned ones included, the node is missing for this time.
+    /// The guard must be at least the ttl plus its drift, for the longest ttl that *any* client of
+    /// the nodes uses. Only the ttl of this configuration can be checked. All clients must set the
+    /// guard. It costs availability: after each restart, planned ones included, the node is missing
+    /// for this time.
     ///
-    /// The guard is not checked against [`hold_at_least`](Self::hold_at_least). A restart without data can end a span
-    /// that is longer than the guard.
+    /// The guard is not checked against [`hold_at_least`](Self::hold_at_least). A restart without
+    /// data can end a span that is longer than the guard.
     ///
-    /// This is a setting of the manager, not of one lock. The Redis user needs the permission for `INFO`. The library must
-    /// have opened the node's connections itself. Otherwise it cannot notice a restart, and creating the manager fails.
+    /// This is a setting of the manager, not of one lock. The Redis user needs the permission for
+    /// `INFO`. The library must have opened the node's connections itself. Otherwise it cannot
+    /// notice a restart, and creating the manager fails.
     pub const fn restart_guard(mut self, guard: Duration) -> Self {
         self.restart_guard = Some(guard);
         self
     }
 
-    /// Counts an acquire or extension only when this many replicas of the server have confirmed it (`WAIT`). The same
-    /// holds for the span of [`hold_at_least`](Self::hold_at_least) and for the writes of a queue. The default is 0: off.
+    /// Counts an acquire or extension only when this many replicas of the server have confirmed it
+    /// (`WAIT`). The same holds for the span of [`hold_at_least`](Self::hold_at_least) and for the
+    /// writes of a queue. The default is 0: off.
     ///
-    /// A lease and its fencing token then survive a failover, if the promoted replica is one that has confirmed. While
-    /// the primary has fewer replicas, as it may after a failover, no lease is acquired or extended:
-    /// [`CauseKind::NotReplicated`](crate::CauseKind::NotReplicated). Replicas have a third of the operation timeout.
-    /// The key of an acquire that they do not confirm is deleted, and a held lease lasts until its old end. The server ends
-    /// `WAIT` up to 100 ms late, so with a timeout below 150 ms a missing replica looks like a silent server.
+    /// A lease and its fencing token then survive a failover, if the promoted replica is one that
+    /// has confirmed. While the primary has fewer replicas, as it may after a failover, no lease is
+    /// acquired or extended: [`CauseKind::NotReplicated`](crate::CauseKind::NotReplicated).
+    /// Replicas have a third of the operation timeout. The key of an acquire that they do not
+    /// confirm is deleted, and a held lease lasts until its old end. The server ends `WAIT` up to
+    /// 100 ms late, so with a timeout below 150 ms a missing replica looks like a silent server.
     ///
-    /// This is a setting of the manager, not of one lock. The Redis user needs the permissions for `WAIT` and `CLIENT ID`.
-    /// The library must open the node's connections itself, or creating the manager fails.
+    /// This is a setting of the manager, not of one lock. The Redis user needs the permissions for
+    /// `WAIT` and `CLIENT ID`. The library must open the node's connections itself, or creating the
+    /// manager fails.
     pub const fn replicas(mut self, replicas: u32) -> Self {
         self.replicas = replicas;
         self
     }
 
-    /// Lets waiting managers form a line, and wakes the first when the key is released or expires. On by default.
+    /// Lets waiting managers form a line, and wakes the first when the key is released or expires.
+    /// On by default.
     ///
-    /// Idle workers of a queue are woken by a new item. Without this setting, or if the nodes cannot report changes, all
-    /// waiting managers ask after each `retry_delay`.
+    /// Idle workers of a queue are woken by a new item. Without this setting, or if the nodes
+    /// cannot report changes, all waiting managers ask after each `retry_delay`.
     ///
     /// While a caller waits, this costs one more connection and about one script a second.
     pub const fn wake_on_release(mut self, wake: bool) -> Self {
@@ -189,17 +201,20 @@ impl ConfigBuilder {
         self
     }
 
-    /// Makes the fencing tokens of one logical Redis at least as large as the clock, in microseconds since 1970. Off by
-    /// default: then the tokens are 1, 2, 3 and so on. On several independent nodes tokens always follow the clock.
+    /// Makes the fencing tokens of one logical Redis at least as large as the clock, in
+    /// microseconds since 1970. Off by default: then the tokens are 1, 2, 3 and so on. On several
+    /// independent nodes tokens always follow the clock.
     ///
-    /// With it, tokens go on growing after a failover to a replica that is behind, or from a restored backup. Without
-    /// it, such a server gives old tokens again. Acquisitions are in order if they lie further apart than twice the
-    /// error of the clients' clocks.
+    /// With it, tokens go on growing after a failover to a replica that is behind, or from a
+    /// restored backup. Without it, such a server gives old tokens again. Acquisitions are in order
+    /// if they lie further apart than twice the error of the clients' clocks.
     ///
-    /// It can be turned on at any time. After that, tokens stay large, so whatever stores them needs 64 bits.
+    /// It can be turned on at any time. After that, tokens stay large, so whatever stores them
+    /// needs 64 bits.
     ///
-    /// On etcd, each lock with it is refused ([`FencingUnsupported`](crate::FencingUnsupported)). With another transport
-    /// that cannot propose numbers, a lock with a fencing key is refused, and a lock without one has no fencing token.
+    /// On etcd, each lock with it is refused ([`FencingUnsupported`](crate::FencingUnsupported)).
+    /// With another transport that cannot propose numbers, a lock with a fencing key is refused,
+    /// and a lock without one has no fencing token.
     pub const fn fencing_by_clock(mut self, by_clock: bool) -> Self {
         self.fencing_by_clock = by_clock;
         self
@@ -216,17 +231,24 @@ impl ConfigBuilder {
         };
         let ttl = check_ttl(drift, self.ttl)?;
         let validity = drift.validity(ttl).unwrap_or_default();
+
         at_least(MIN_DURATION, "operation_timeout", self.operation_timeout)?;
         at_least(MIN_DURATION, "max_hold", self.max_hold)?;
         at_least(MIN_DURATION, "hold_at_least", self.hold_at_least)?;
-        if let Some(value) = self.hold_at_least.filter(|span| *span > Ttl::MAX) {
+        if let Some(value) = self.hold_at_least
+            && value > Ttl::MAX
+        {
             return Err(ConfigError::TooLong {
                 field: "hold_at_least",
                 value,
                 max: Ttl::MAX,
             });
         }
+
+        // A restarted node must not vote until every key that it has lost would have expired.
         at_least(guard_for(drift, ttl), "restart_guard", self.restart_guard)?;
+
+        // A renewal must be due while the lease is still valid.
         if let Renewal::Every(interval) = self.renewal {
             at_least(MIN_DURATION, "auto_renew", Some(interval))?;
             if interval >= validity {
@@ -238,6 +260,7 @@ impl ConfigBuilder {
                 });
             }
         }
+
         Ok(Config {
             ttl,
             attempts: count("attempts", self.attempts)?,

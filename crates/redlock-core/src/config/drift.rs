@@ -6,8 +6,8 @@ use core::time::Duration;
 use crate::config::{ConfigError, Ttl};
 use crate::time::Instant;
 
-/// Added to every drift, as in the Redlock description. Expiry in Redis is precise to 1 ms, and short ttls would have
-/// no margin otherwise.
+/// Added to every drift, as in the Redlock description. Expiry in Redis is precise to 1 ms, and
+/// short ttls would have no margin otherwise.
 const MIN_DRIFT_MS: u64 = 2;
 
 /// How many decimal places of a factor are kept. The rest is rounded up.
@@ -15,8 +15,8 @@ const DECIMAL_PLACES: usize = 18;
 
 /// How much faster or slower a node's clock may run than ours, as an exact ratio below one.
 ///
-/// The configured decimal fraction is converted to whole numbers once, so no result depends on floating point: 0.01
-/// means exactly one hundredth, although no binary fraction equals it.
+/// The configured decimal fraction is converted to whole numbers once, so no result depends on
+/// floating point: 0.01 means exactly one hundredth, although no binary fraction equals it.
 ///
 /// ```
 /// use core::time::Duration;
@@ -35,7 +35,8 @@ pub struct DriftFactor {
 }
 
 impl DriftFactor {
-    /// One hundredth, the usual value. Quartz clocks differ by far less, and a lease loses only 1 % of its ttl.
+    /// One hundredth, the usual value. Quartz clocks differ by far less, and a lease loses only 1 %
+    /// of its ttl.
     pub const DEFAULT: Self = Self {
         numerator: 1,
         denominator: 100,
@@ -46,24 +47,27 @@ impl DriftFactor {
     /// # Errors
     /// [`ConfigError::DriftFactor`] for NaN, infinities, negative values, and 1 or more.
     pub fn new(factor: f64) -> Result<Self, ConfigError> {
-        if !(0.0..1.0).contains(&factor) || (factor == 0.0 && factor.is_sign_negative()) {
+        let is_negative_zero = factor == 0.0 && factor.is_sign_negative();
+        if !(0.0..1.0).contains(&factor) || is_negative_zero {
             return Err(ConfigError::DriftFactor { value: factor });
         }
+
         // `Display` gives the shortest text that parses to this value: what the user wrote.
         let text = format!("{factor}");
         let decimals = text.split_once('.').map_or("", |(_, decimals)| decimals);
-        let (mut numerator, mut denominator) = (0_u64, 1_u64);
+        let mut numerator = 0_u64;
+        let mut denominator = 1_u64;
         for digit in decimals.bytes().take(DECIMAL_PLACES) {
             numerator = numerator * 10 + u64::from(digit - b'0');
             denominator *= 10;
         }
-        if decimals
-            .bytes()
-            .skip(DECIMAL_PLACES)
-            .any(|digit| digit != b'0')
-        {
+
+        // Further digits round up, because too much drift is safe and too little is not.
+        let mut further_digits = decimals.bytes().skip(DECIMAL_PLACES);
+        if further_digits.any(|digit| digit != b'0') {
             numerator += 1;
         }
+
         Ok(Self {
             numerator,
             denominator,
@@ -98,8 +102,9 @@ impl DriftFactor {
         }
     }
 
-    /// Returns `started + ttl - drift`: the end of a lease whose commands were sent from `started` on. If the drift is
-    /// as long as the ttl, this is `started` itself, and the lease never counts as held.
+    /// Returns `started + ttl - drift`: the end of a lease whose commands were sent from `started`
+    /// on. If the drift is as long as the ttl, this is `started` itself, and the lease never counts
+    /// as held.
     #[must_use]
     pub fn valid_until(self, started: Instant, ttl: Ttl) -> Instant {
         started.saturating_add(self.validity(ttl).unwrap_or_default())
@@ -115,6 +120,7 @@ impl DriftFactor {
         u64::try_from(millis).map_or(Duration::MAX, Duration::from_millis)
     }
 
+    /// Returns the ttl times the factor, rounded up, plus the minimum drift.
     fn drift_ms(self, ttl: Ttl) -> u64 {
         // The usual case needs no 128-bit division.
         if let Some(product) = ttl.as_millis().checked_mul(self.numerator) {
@@ -122,6 +128,7 @@ impl DriftFactor {
                 .div_ceil(self.denominator)
                 .saturating_add(MIN_DRIFT_MS);
         }
+
         let product = u128::from(ttl.as_millis()) * u128::from(self.numerator);
         let ceiling = product.div_ceil(u128::from(self.denominator));
         // The factor is below one, so the ceiling is at most the ttl, and the sum cannot overflow.
@@ -219,7 +226,8 @@ mod tests {
             prop_assert!(validity < Duration::from_millis(millis));
             prop_assert!(factor.validity(ttl(millis + 1)).unwrap_or_default() >= validity);
             // The definition as one exact inequality: validity * d <= ttl * (d - n) - 2 * d.
-            let (n, d) = (i128::from(factor.numerator), i128::from(factor.denominator));
+            let n = i128::from(factor.numerator);
+            let d = i128::from(factor.denominator);
             let exact = i128::from(millis) * (d - n) - 2 * d;
             prop_assert!(validity.as_millis() as i128 * d <= exact.max(0));
         }
@@ -234,7 +242,8 @@ mod tests {
             let longest = factor.longest_ttl_within(span).as_millis() as u64;
             prop_assert!(longest >= 1);
             let needs = |millis| Duration::from_millis(millis) + factor.drift(ttl(millis));
-            prop_assert!(needs(longest) <= span && needs(longest + 1) > span);
+            prop_assert!(needs(longest) <= span);
+            prop_assert!(needs(longest + 1) > span);
         }
 
         #[test]

@@ -86,7 +86,8 @@ pub enum ConfigError {
         /// The node's name or address.
         node: Box<str>,
     },
-    /// The library cannot notice a restart of this node's server, so `restart_guard` does not work there.
+    /// The library cannot notice a restart of this node's server, so `restart_guard` does not work
+    /// there.
     #[error(
         "node {}: restart_guard cannot be kept on a connection, cluster or transport of your own: \
          give the node by its URL or as a redis::Client, or leave restart_guard out",

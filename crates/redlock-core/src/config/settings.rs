@@ -17,8 +17,8 @@ const DEFAULT_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The settings of a lease.
 ///
-/// They always work: [`ConfigBuilder::build`](crate::ConfigBuilder::build) is the only way to create them, and it
-/// refuses invalid ones.
+/// They always work: [`ConfigBuilder::build`](crate::ConfigBuilder::build) is the only way to
+/// create them, and it refuses invalid ones.
 ///
 /// ```
 /// use core::time::Duration;
@@ -49,14 +49,16 @@ pub struct Config {
     pub(super) fencing_by_clock: bool,
 }
 
-/// Whether and how often a held lease is renewed automatically. A duration converts into [`Renewal::Every`].
+/// Whether and how often a held lease is renewed automatically. A duration converts into
+/// [`Renewal::Every`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Renewal {
     /// Never: the lease ends with its ttl unless it is extended.
     #[default]
     Off,
-    /// After each third of the ttl. That leaves almost two thirds of it to repeat a renewal that has failed.
+    /// After each third of the ttl. That leaves almost two thirds of it to repeat a renewal that
+    /// has failed.
     ThirdOfTtl,
     /// At this interval. It must be shorter than the ttl minus its drift.
     Every(Duration),
@@ -93,8 +95,8 @@ impl Config {
         self.drift
     }
 
-    /// Returns how long to wait for the replies to a command that is sent to all nodes: as configured, or
-    /// `min(ttl / 5, 500 ms)`, but at least 1 ms.
+    /// Returns how long to wait for the replies to a command that is sent to all nodes: as
+    /// configured, or `min(ttl / 5, 500 ms)`, but at least 1 ms.
     #[must_use]
     pub fn operation_timeout(&self) -> Duration {
         const MAX_DEFAULT: Duration = Duration::from_millis(500);
@@ -103,10 +105,11 @@ impl Config {
             .unwrap_or_else(|| (self.ttl.as_duration() / 5).clamp(MIN, MAX_DEFAULT))
     }
 
-    /// Returns the time between two automatic renewals of a lease with this ttl, or `None` without automatic renewal.
+    /// Returns the time between two automatic renewals of a lease with this ttl, or `None` without
+    /// automatic renewal.
     ///
-    /// A configured interval fits the configured ttl. If an extension has made the ttl shorter, the interval is at most
-    /// a third of it.
+    /// A configured interval fits the configured ttl. If an extension has made the ttl shorter, the
+    /// interval is at most a third of it.
     pub(crate) fn renew_interval(&self, ttl: Ttl) -> Option<Duration> {
         let third = (ttl.as_duration() / 3).max(Duration::from_millis(1));
         match self.renewal {
@@ -117,8 +120,8 @@ impl Config {
         }
     }
 
-    /// Returns after how many failed renewals in a row the lease is given up, or `None` if renewal goes on while the
-    /// lease is valid.
+    /// Returns after how many failed renewals in a row the lease is given up, or `None` if renewal
+    /// goes on while the lease is valid.
     pub(crate) const fn renew_attempts(&self) -> Option<NonZeroU32> {
         self.renew_attempts
     }
@@ -148,21 +151,22 @@ impl Config {
         self.repair
     }
 
-    /// Returns for how long a server gives no votes after its start, or `None` if its start does not matter. See
-    /// [`ConfigBuilder::restart_guard`](crate::ConfigBuilder::restart_guard).
+    /// Returns for how long a server gives no votes after its start, or `None` if its start does
+    /// not matter. See [`ConfigBuilder::restart_guard`](crate::ConfigBuilder::restart_guard).
     #[must_use]
     pub const fn restart_guard(&self) -> Option<Duration> {
         self.restart_guard
     }
 
-    /// Returns how many replicas must confirm a write. The driver carries this out, not the machine. See
-    /// [`ConfigBuilder::replicas`](crate::ConfigBuilder::replicas).
+    /// Returns how many replicas must confirm a write. The driver carries this out, not the
+    /// machine. See [`ConfigBuilder::replicas`](crate::ConfigBuilder::replicas).
     #[must_use]
     pub const fn replicas(&self) -> u32 {
         self.replicas
     }
 
-    /// Whether the nodes notify a waiting caller when the key goes. The driver carries this out, not the machine.
+    /// Whether the nodes notify a waiting caller when the key goes. The driver carries this out,
+    /// not the machine.
     #[must_use]
     pub const fn wake_on_release(&self) -> bool {
         self.wake_on_release
@@ -175,8 +179,8 @@ impl Config {
         self.fencing_by_clock
     }
 
-    /// Checks a ttl: at least 1 ms must be left after the drift, and the key must not live longer than the restart
-    /// guard.
+    /// Checks a ttl: at least 1 ms must be left after the drift, and the key must not live longer
+    /// than the restart guard.
     ///
     /// # Errors
     /// [`ConfigError::TooShort`] or [`ConfigError::TooLong`], with the bound.
@@ -217,8 +221,8 @@ impl Default for Config {
     }
 }
 
-/// Returns the shortest restart guard for keys with this ttl. When the server votes again, every key that it may have
-/// forgotten must have expired, on any clock within the drift.
+/// Returns the shortest restart guard for keys with this ttl. When the server votes again, every
+/// key that it may have forgotten must have expired, on any clock within the drift.
 pub(super) fn guard_for(drift: DriftFactor, ttl: Ttl) -> Duration {
     ttl.as_duration().saturating_add(drift.drift(ttl))
 }

@@ -7,8 +7,8 @@ use crate::config::ConfigError;
 
 /// The time to live of a lease's keys: a non-zero whole number of milliseconds.
 ///
-/// Parts below a millisecond are cut off here. So the value sent as `PX` is exactly the one that validity is computed
-/// from.
+/// Parts below a millisecond are cut off here. So the value sent as `PX` is exactly the one that
+/// validity is computed from.
 ///
 /// ```
 /// use core::time::Duration;
@@ -24,17 +24,20 @@ use crate::config::ConfigError;
 pub struct Ttl(NonZeroU64);
 
 impl Ttl {
-    /// The longest ttl. Redis stores expiry times as signed 64-bit milliseconds since 1970 and refuses a ttl that would
-    /// overflow them. Every server accepts half of that range, at any date.
+    /// The longest ttl. Redis stores expiry times as signed 64-bit milliseconds since 1970 and
+    /// refuses a ttl that would overflow them. Every server accepts half of that range, at any
+    /// date.
     pub const MAX: Duration = Duration::from_millis(i64::MAX as u64 / 2);
 
-    /// The shortest ttl. A configuration needs a little more, because at least 1 ms must be left after the drift.
+    /// The shortest ttl. A configuration needs a little more, because at least 1 ms must be left
+    /// after the drift.
     pub const MIN: Duration = Duration::from_millis(1);
 
     /// Creates a ttl, rounded down to whole milliseconds.
     ///
     /// # Errors
-    /// [`ConfigError::TooShort`] below one millisecond, [`ConfigError::TooLong`] above [`Ttl::MAX`].
+    /// [`ConfigError::TooShort`] below one millisecond, [`ConfigError::TooLong`] above
+    /// [`Ttl::MAX`].
     pub fn new(duration: Duration) -> Result<Self, ConfigError> {
         if duration > Self::MAX {
             return Err(ConfigError::TooLong {
@@ -43,6 +46,7 @@ impl Ttl {
                 max: Self::MAX,
             });
         }
+
         u64::try_from(duration.as_millis())
             .ok()
             .and_then(Self::from_millis)

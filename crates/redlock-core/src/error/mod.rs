@@ -17,8 +17,8 @@ use crate::config::ConfigError;
 #[derive(Clone, Debug, PartialEq, Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The lease was not acquired. Keys may be left behind only at nodes that could not be reached for the cleanup.
-    /// They expire with their ttl.
+    /// The lease was not acquired. Keys may be left behind only at nodes that could not be reached
+    /// for the cleanup. They expire with their ttl.
     #[error(transparent)]
     NotAcquired(#[from] NotAcquired),
     /// The handle already holds a lease, or another request is unfinished.
@@ -30,20 +30,23 @@ pub enum Error {
     /// The lease is over. The work that it protected must stop.
     #[error(transparent)]
     LockLost(#[from] LockLost),
-    /// An extension did not reach a quorum, but the lease is not lost. It keeps its old end. If the extension was to a
-    /// shorter ttl, the lease ends with that ttl, because some node may have set it.
+    /// An extension did not reach a quorum, but the lease is not lost. It keeps its old end. If the
+    /// extension was to a shorter ttl, the lease ends with that ttl, because some node may have set
+    /// it.
     ///
-    /// From `hand_over`, the operation of the report is [`Operation::Release`], because that releases the lease then.
+    /// From `hand_over`, the operation of the report is [`Operation::Release`], because that
+    /// releases the lease then.
     #[error("{}", NotExtendedText(.0))]
     NotExtended(QuorumError),
     /// Another extension of this lease is unfinished.
     #[error("an extension of this lease is already under way")]
     ExtensionPending,
-    /// Too few nodes confirmed a release. The handle does not count as held any more. The keys at the other nodes
-    /// expire with their ttl, which may be before the end of `hold_at_least`.
+    /// Too few nodes confirmed a release. The handle does not count as held any more. The keys at
+    /// the other nodes expire with their ttl, which may be before the end of `hold_at_least`.
     #[error("not known to be released: {0}")]
     NotReleased(QuorumError),
-    /// Fencing was requested on several independent nodes or by the clock, and the transport does not support it.
+    /// Fencing was requested on several independent nodes or by the clock, and the transport does
+    /// not support it.
     #[error(transparent)]
     FencingUnsupported(#[from] FencingUnsupported),
     /// A setting cannot work. No command was sent, except that a failed `hand_over` releases its
@@ -66,8 +69,9 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the same call, or a new acquire after a loss, may work later: the resource is taken, or the nodes are out of
-    /// reach, restart, are full, or do not accept the login, which a provider of credentials may cure.
+    /// Whether the same call, or a new acquire after a loss, may work later: the resource is taken,
+    /// or the nodes are out of reach, restart, are full, or do not accept the login, which a
+    /// provider of credentials may cure.
     ///
     /// False for a closed manager, for missing permissions, for a command that the server does not
     /// have or does not allow in scripts, for a key that never expires or has another type, for a
@@ -77,10 +81,11 @@ impl Error {
     pub fn is_transient(&self) -> bool {
         match self {
             Self::NotAcquired(NotAcquired { reason, quorum }) => {
-                !matches!(
+                let is_final = matches!(
                     reason,
                     NotAcquiredReason::Cancelled | NotAcquiredReason::NeverExpires
-                ) && quorum.is_transient()
+                );
+                !is_final && quorum.is_transient()
             }
             Self::NotExtended(quorum) | Self::NotReleased(quorum) => quorum.is_transient(),
             Self::HolderUnknown(unknown) => {
@@ -89,7 +94,8 @@ impl Error {
             Self::LockLost(lost) => {
                 !matches!(lost.reason, LossReason::Closed | LossReason::InvalidTicket)
             }
-            _ => matches!(self, Self::ExtensionPending),
+            Self::ExtensionPending => true,
+            _ => false,
         }
     }
 }
@@ -116,17 +122,19 @@ impl fmt::Display for NotExtendedText<'_> {
 pub struct NotAcquired {
     /// Why.
     pub reason: NotAcquiredReason,
-    /// The replies of the nodes to the last attempt. If the end of a wait cut that one short, these may be earlier
-    /// replies. From `take_over` the operation is [`Operation::Extend`]: a node refuses if it does not have the ticket.
+    /// The replies of the nodes to the last attempt. If the end of a wait cut that one short, these
+    /// may be earlier replies. From `take_over` the operation is [`Operation::Extend`]: a node
+    /// refuses if it does not have the ticket.
     pub quorum: QuorumError,
 }
 
 impl NotAcquired {
-    /// Whether another client has the resource, by the last replies of the nodes. This is the usual result of
-    /// contention.
+    /// Whether another client has the resource, by the last replies of the nodes. This is the usual
+    /// result of contention.
     ///
-    /// On independent nodes, contenders that ask at the same moment may each get a minority of the nodes. After
-    /// `try_acquire` this is then true for all of them, although none has the resource. `acquire` settles such a vote.
+    /// On independent nodes, contenders that ask at the same moment may each get a minority of the
+    /// nodes. After `try_acquire` this is then true for all of them, although none has the
+    /// resource. `acquire` settles such a vote.
     #[must_use]
     pub const fn is_taken(&self) -> bool {
         matches!(
@@ -139,7 +147,8 @@ impl NotAcquired {
         )
     }
 
-    /// Whether too few nodes could be reached, and no node said that another client has the resource.
+    /// Whether too few nodes could be reached, and no node said that another client has the
+    /// resource.
     #[must_use]
     pub const fn is_unreachable(&self) -> bool {
         matches!(
@@ -163,8 +172,10 @@ impl From<QuorumError> for NotAcquired {
 impl core::error::Error for NotAcquired {}
 
 impl fmt::Display for NotAcquired {
+    /// Writes the reason, the replies of the nodes, or both if one does not repeat the other.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { reason, quorum } = self;
+        // The takeover of a ticket is the only acquire that is reported as an extension.
         if quorum.operation == Operation::Extend {
             f.write_str("not taken over: ")?;
             return match reason {
@@ -174,9 +185,11 @@ impl fmt::Display for NotAcquired {
                 _ => write!(f, "{reason}"),
             };
         }
+
         if quorum.nodes.len() > 1 {
             return write!(f, "not acquired, {reason}: {quorum}");
         }
+
         // With one node, its reply is the reason, unless it said yes.
         match reason {
             NotAcquiredReason::Taken
@@ -204,8 +217,8 @@ pub enum NotAcquiredReason {
     /// Too few nodes replied, and none of them said that the key is taken.
     #[error("too few usable answers from Redis")]
     Unreachable,
-    /// Refusals and faults together prevented a quorum: some nodes are down and another client has the key at others,
-    /// or several contenders have a minority each.
+    /// Refusals and faults together prevented a quorum: some nodes are down and another client has
+    /// the key at others, or several contenders have a minority each.
     #[error("locked at some nodes, and too few of the others answered")]
     Mixed,
     /// A quorum said yes, but the validity had already ended.
@@ -220,21 +233,23 @@ pub enum NotAcquiredReason {
     /// The caller cancelled the request, or the manager was closed.
     #[error("cancelled")]
     Cancelled,
-    /// A majority said yes, but gave different fencing numbers, also when it was asked again. The resource is free, as
-    /// far as the nodes know. The usual cause is a counter that other resources use too: `shared_fencing` is for that.
+    /// A majority said yes, but gave different fencing numbers, also when it was asked again. The
+    /// resource is free, as far as the nodes know. The usual cause is a counter that other
+    /// resources use too: `shared_fencing` is for that.
     #[error(
         "granted, but the nodes gave different fencing numbers (if resources share the counter, use shared_fencing)"
     )]
     FencingDisagreement,
-    /// Other clients have the key at some nodes, and none has a majority, also after further attempts. They ask at the
-    /// same moments, or have crashed during an attempt.
+    /// Other clients have the key at some nodes, and none has a majority, also after further
+    /// attempts. They ask at the same moments, or have crashed during an attempt.
     #[error("the vote is split: no client has a majority of the nodes")]
     SplitVote,
-    /// A wait has ended behind a key that has no expiry, and so is no lease. As a rule the application uses that name for
-    /// data. [`is_taken`](NotAcquired::is_taken) is true, because some libraries lock without an expiry.
+    /// A wait has ended behind a key that has no expiry, and so is no lease. As a rule the
+    /// application uses that name for data. [`is_taken`](NotAcquired::is_taken) is true, because
+    /// some libraries lock without an expiry.
     ///
-    /// A caller learns this while it watches the key at Redis, after half a second or more. Otherwise the reason is
-    /// [`WaitedInVain`](Self::WaitedInVain).
+    /// A caller learns this while it watches the key at Redis, after half a second or more.
+    /// Otherwise the reason is [`WaitedInVain`](Self::WaitedInVain).
     #[error(
         "locked by a key that never expires (remedy: lock another name, or delete the key if nothing uses it)"
     )]
@@ -315,7 +330,8 @@ pub enum LossReason {
     InvalidTicket,
 }
 
-/// Fencing was requested on several independent nodes or by the clock, and this transport cannot propose numbers.
+/// Fencing was requested on several independent nodes or by the clock, and this transport cannot
+/// propose numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 #[expect(
     clippy::exhaustive_structs,
@@ -366,8 +382,8 @@ impl From<ExtendError> for Error {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum ReleaseOutcome {
-    /// A quorum of nodes is free of our token, and no reply shows that the lease had ended before. With
-    /// `hold_at_least`, a quorum keeps the resource locked for the rest of the span.
+    /// A quorum of nodes is free of our token, and no reply shows that the lease had ended before.
+    /// With `hold_at_least`, a quorum keeps the resource locked for the rest of the span.
     Released,
     /// The lease had ended before it was released. Another client may have held it in between.
     AlreadyExpired,

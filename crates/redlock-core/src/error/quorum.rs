@@ -15,9 +15,11 @@ use crate::text::{printable, server_at, with_address};
 
 /// An operation did not reach its quorum. Contains the reply of each node.
 ///
-/// With one node, the message is its reply: `Redis at redis-a:6379 does not answer: connection refused`. With several,
-/// it names each node that failed: `acquired at 1 of 3 nodes, 2 are needed; redis-b:6379: unreachable: connection
-/// refused; redis-c:6379: no answer in 500 ms`. For a server's error it adds a remedy.
+/// With one node, the message is its reply:
+/// `Redis at redis-a:6379 does not answer: connection refused`. With several, it names each node
+/// that failed:
+/// `acquired at 1 of 3 nodes, 2 are needed; redis-b:6379: unreachable: connection refused; redis-c:6379: no answer in 500 ms`.
+/// For a server's error it adds a remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[expect(
     clippy::exhaustive_structs,
@@ -26,8 +28,8 @@ use crate::text::{printable, server_at, with_address};
 pub struct QuorumError {
     /// The operation that failed.
     pub operation: Operation,
-    /// How many nodes did it. For a release: how many are known to be free of our token, or, before the end of
-    /// `hold_at_least`, to keep the resource locked.
+    /// How many nodes did it. For a release: how many are known to be free of our token, or, before
+    /// the end of `hold_at_least`, to keep the resource locked.
     pub succeeded: usize,
     /// How many nodes were needed.
     pub required: usize,
@@ -70,12 +72,13 @@ pub struct NodeReport {
 pub enum Outcome {
     /// Done.
     Yes,
-    /// Refused. For an acquire: another client has the key. For all others: the key does not hold our token.
+    /// Refused. For an acquire: another client has the key. For all others: the key does not hold
+    /// our token.
     No,
     /// No usable reply.
     Fault(Fault),
-    /// No reply by the operation timeout. If the driver knows more, such as which server of a cluster was to reply, the
-    /// outcome is a [`Fault`](Self::Fault) of the kind `Timeout` instead.
+    /// No reply by the operation timeout. If the driver knows more, such as which server of a
+    /// cluster was to reply, the outcome is a [`Fault`](Self::Fault) of the kind `Timeout` instead.
     Silent {
         /// How long the machine waited for it.
         waited: Duration,
@@ -97,7 +100,8 @@ pub enum Obstacle {
     /// See [`NotAcquiredReason::Mixed`](crate::NotAcquiredReason::Mixed).
     #[error("locked at some nodes, and too few of the others answered")]
     Mixed,
-    /// See [`NotAcquiredReason::ExpiredWhileAcquiring`](crate::NotAcquiredReason::ExpiredWhileAcquiring).
+    /// See
+    /// [`NotAcquiredReason::ExpiredWhileAcquiring`](crate::NotAcquiredReason::ExpiredWhileAcquiring).
     #[error("granted so late that nothing of its time was left")]
     Expired,
 }
@@ -107,8 +111,9 @@ impl core::error::Error for QuorumError {}
 impl QuorumError {
     /// Returns why there was no quorum.
     ///
-    /// [`Taken`](Obstacle::Taken) if the refusals alone prevent a quorum, whatever the silent nodes would reply.
-    /// [`Unreachable`](Obstacle::Unreachable) if no node refused. [`Mixed`](Obstacle::Mixed) otherwise.
+    /// [`Taken`](Obstacle::Taken) if the refusals alone prevent a quorum, whatever the silent nodes
+    /// would reply. [`Unreachable`](Obstacle::Unreachable) if no node refused.
+    /// [`Mixed`](Obstacle::Mixed) otherwise.
     #[must_use]
     pub fn obstacle(&self) -> Obstacle {
         let refused = self
@@ -116,6 +121,7 @@ impl QuorumError {
             .iter()
             .filter(|report| report.outcome == Outcome::No)
             .count();
+
         if self.nodes.len() - refused < self.required {
             Obstacle::Taken
         } else if refused == 0 {
@@ -151,6 +157,7 @@ impl Wording {
         refused: Some("does not have the ticket"),
     };
 
+    /// Returns the words for a node's yes and no in this operation.
     pub(super) const fn of(operation: Operation) -> Self {
         match operation {
             Operation::Acquire => Self {
@@ -199,16 +206,18 @@ impl Wording {
 const KEY_IS_GONE: &str = "the key is gone, or another client's";
 
 impl QuorumError {
+    /// Writes the reply of a single node. For several, writes how many have succeeded, and then the
+    /// reply of each that has not.
     pub(super) fn write_as(&self, wording: Wording, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let [only] = self.nodes.as_slice() {
             return match &only.outcome {
                 Outcome::No => wording.write_outcome(only, f),
                 Outcome::Fault(fault) if is_silent_server(&only.name, fault.cause()) => {
                     write!(f, "{} does not answer", server_at(&only.name))?;
-                    fault
-                        .cause()
-                        .detail()
-                        .map_or(Ok(()), |detail| write!(f, ": {detail}"))
+                    match fault.cause().detail() {
+                        Some(detail) => write!(f, ": {detail}"),
+                        None => Ok(()),
+                    }
                 }
                 _ => {
                     write!(f, "{}: ", server_at(&only.name))?;
@@ -216,6 +225,7 @@ impl QuorumError {
                 }
             };
         }
+
         let Self {
             succeeded,
             required,
@@ -228,10 +238,11 @@ impl QuorumError {
             wording.done,
             nodes.len()
         )?;
-        for report in nodes
+
+        let failed = nodes
             .iter()
-            .filter(|report| !wording.is_done(&report.outcome))
-        {
+            .filter(|report| !wording.is_done(&report.outcome));
+        for report in failed {
             write!(f, "; {}: ", printable(&report.name))?;
             wording.write_outcome(report, f)?;
         }
@@ -239,8 +250,8 @@ impl QuorumError {
     }
 }
 
-/// Whether the server in the name of the node is the one that is unreachable. A name with `@` lists sentinels or members of a
-/// cluster, and these may have replied.
+/// Whether the server in the name of the node is the one that is unreachable. A name with `@` lists
+/// sentinels or members of a cluster, and these may have replied.
 fn is_silent_server(name: &str, cause: &Cause) -> bool {
     cause.kind() == CauseKind::Unreachable
         && cause.remedy().is_none()

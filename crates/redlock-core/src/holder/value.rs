@@ -1,4 +1,5 @@
-//! Writes and reads the value of a lease's key: `TOKEN`, or with a label `TOKEN v1 SINCE PID HOST LABEL`.
+//! Writes and reads the value of a lease's key: `TOKEN`, or with a label
+//! `TOKEN v1 SINCE PID HOST LABEL`.
 
 use alloc::format;
 use alloc::string::String;
@@ -27,9 +28,11 @@ pub struct HolderInfo {
 }
 
 impl HolderInfo {
-    /// Reads the value of a key, and also returns whether the lease is released. `None` if the value has no label.
+    /// Reads the value of a key, and also returns whether the lease is released. `None` if the
+    /// value has no label.
     #[must_use]
     pub fn parse(value: &[u8]) -> Option<(Self, bool)> {
+        // The value is `TOKEN STATE SINCE PID HOST LABEL`. Only the label may contain spaces.
         let text = String::from_utf8_lossy(StoredValue::behind_token(value)?);
         let mut fields = text.strip_prefix(' ')?.splitn(5, ' ');
         let is_released = match fields.next()? {
@@ -37,23 +40,24 @@ impl HolderInfo {
             RELEASED => true,
             _ => return None,
         };
-        let since_millis = fields
-            .next()?
-            .parse()
-            .ok()
-            .filter(|since| *since < YEAR_10_000)?;
-        let (pid, host, label) = (fields.next()?.parse().ok()?, fields.next()?, fields.next()?);
-        (host.len().max(label.len()) <= MAX_LABEL).then(|| {
-            (
-                Self {
-                    since_millis,
-                    pid,
-                    host: host.into(),
-                    label: label.into(),
-                },
-                is_released,
-            )
-        })
+        let since_millis = fields.next()?.parse().ok()?;
+        let pid = fields.next()?.parse().ok()?;
+        let host = fields.next()?;
+        let label = fields.next()?;
+
+        // Any client can write the key, so the fields may be out of bounds.
+        let is_too_long = host.len() > MAX_LABEL || label.len() > MAX_LABEL;
+        if is_too_long || since_millis >= YEAR_10_000 {
+            return None;
+        }
+
+        let holder = Self {
+            since_millis,
+            pid,
+            host: host.into(),
+            label: label.into(),
+        };
+        Some((holder, is_released))
     }
 }
 
@@ -92,7 +96,8 @@ impl StoredValue {
             host,
             label,
         } = holder;
-        let (token, host) = (token.to_hex(), host.replace(' ', "_"));
+        let token = token.to_hex();
+        let host = host.replace(' ', "_");
         Self(Text::Labelled(format!(
             "{} {state} {since_millis} {pid} {host} {label}",
             token.as_str()
@@ -174,7 +179,8 @@ mod tests {
 
     #[test]
     fn the_stored_format_does_not_change() {
-        let (token, holder) = ("ab".repeat(20), holder("web 3", "a b"));
+        let token = "ab".repeat(20);
+        let holder = holder("web 3", "a b");
         assert_eq!(StoredValue::held(TOKEN, None).as_str(), token);
         assert_eq!(StoredValue::released(TOKEN, None).as_str(), token);
         assert_eq!(

@@ -39,12 +39,14 @@ pub enum Verdict<V> {
         value: V,
         /// How many nodes have it.
         nodes: usize,
-        /// The time until they are no majority, if the lease is not renewed. `None` if that never happens.
+        /// The time until they are no majority, if the lease is not renewed. `None` if that never
+        /// happens.
         expires_in: Option<Duration>,
     },
     /// A majority of the nodes has no key.
     Free,
-    /// No value has a majority, whatever the silent nodes store, and no majority is known to be free.
+    /// No value has a majority, whatever the silent nodes store, and no majority is known to be
+    /// free.
     Split,
     /// The silent nodes could complete a majority for one value.
     Unknown,
@@ -59,10 +61,14 @@ impl<'a, V: Eq> Verdict<&'a V> {
             KeyReading::Held { value, expires_in } => Some((value, *expires_in)),
             KeyReading::Unknown | KeyReading::Free => None,
         });
-        let mut most = 0;
+
+        // The lock is held if a quorum of nodes has the same value.
+        let mut max_agreeing = 0;
         for (value, _) in keys.clone() {
             let same = keys.clone().filter(|(other, _)| *other == value);
             let mut expiries: Vec<_> = same.map(|(_, expires_in)| expires_in).collect();
+
+            // The lease lasts as long as a quorum has the key, so the latest expiries count.
             expiries.sort_by_key(|expires_in| Reverse(expires_in.unwrap_or(Duration::MAX)));
             if let Some(&expires_in) = expiries.get(required - 1) {
                 return Self::Held {
@@ -71,12 +77,14 @@ impl<'a, V: Eq> Verdict<&'a V> {
                     expires_in,
                 };
             }
-            most = most.max(expiries.len());
+            max_agreeing = max_agreeing.max(expiries.len());
         }
+
         let count = |kind| readings.iter().filter(|reading| **reading == kind).count();
         if count(KeyReading::Free) >= required {
             Self::Free
-        } else if most + count(KeyReading::Unknown) < required {
+        } else if max_agreeing + count(KeyReading::Unknown) < required {
+            // No value has a quorum, whatever the nodes without a reading hold.
             Self::Split
         } else {
             Self::Unknown

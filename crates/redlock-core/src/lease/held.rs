@@ -15,25 +15,28 @@ use crate::time::Instant;
 
 /// The request.
 impl LeaseMachine {
-    /// Extends the lease to `ttl`, counted from this call. Ends with [`Event::Extended`] or [`Event::ExtendFailed`].
+    /// Extends the lease to `ttl`, counted from this call. Ends with [`Event::Extended`] or
+    /// [`Event::ExtendFailed`].
     ///
-    /// Later automatic renewals use the same ttl. An extension never creates a key and takes no new fencing token.
+    /// Later automatic renewals use the same ttl. An extension never creates a key and takes no new
+    /// fencing token.
     ///
     /// The ttl may be shorter than before. Then the lease ends that early as soon as the extension
     /// is sent, whatever the nodes reply, because any of them may have set the shorter ttl.
     ///
-    /// The lease may be extended by less than `ttl`, if a shorter extension or renewal has no reply yet: a node may
-    /// execute that one after this one.
+    /// The lease may be extended by less than `ttl`, if a shorter extension or renewal has no reply
+    /// yet: a node may execute that one after this one.
     ///
     /// # Errors
-    /// Nothing was sent if this fails: [`Error::Config`] for a ttl out of bounds, [`Error::NotHeld`],
-    /// [`Error::LockLost`], [`Error::ExtensionPending`].
+    /// Nothing was sent if this fails: [`Error::Config`] for a ttl out of bounds,
+    /// [`Error::NotHeld`], [`Error::LockLost`], [`Error::ExtensionPending`].
     pub fn extend(&mut self, now: Instant, ttl: Duration) -> Result<(), Error> {
         self.input(now, |machine| {
             let ttl = machine.spec.config().check_ttl(ttl)?;
             let pending = machine.extension_pending();
             match &mut machine.phase {
                 Phase::Held(_) if pending => Err(Error::ExtensionPending),
+                // A renewal is in progress. The extension starts when it has ended.
                 Phase::Held(held) if machine.round.live => {
                     held.queued = Some(ttl);
                     Ok(())
@@ -71,6 +74,7 @@ impl LeaseMachine {
             .hold_at_least()
             .map(|span| self.now.saturating_add(span));
         self.phase = Phase::Held(held);
+
         self.end_take_over();
         self.schedule_renewal(ttl);
         self.outbox.push_event(Event::Acquired {
@@ -126,13 +130,17 @@ impl LeaseMachine {
         }
     }
 
+    /// Starts a round that sets the ttl at every node. A renewal also repairs, if that is
+    /// configured: it stores the key again at nodes that lack it.
     fn begin_extension(&mut self, operation: Operation, ttl: Ttl) {
         let Phase::Held(held) = &mut self.phase else {
             return;
         };
         held.requested_ttl = ttl;
-        // Any node may set the new ttl from this point on, so the lease must not rely on a longer one.
+        // Any node may set the new ttl from this point on, so the lease must not rely on a longer
+        // one.
         held.valid_until = held.valid_until.min(self.spec.valid_until(self.now, ttl));
+
         let repair = operation == Operation::Renew && self.spec.config().repair();
         let extension = Broadcast {
             kind: Kind::CompareAndPexpire,
@@ -140,6 +148,7 @@ impl LeaseMachine {
             ..self.broadcast()
         };
         self.round.begin(operation, self.now, extension.deadline);
+
         if repair && self.nodes.iter().any(NodeState::needs_repair) {
             for node in 0..extension.end {
                 self.extend_and_repair(Broadcast {
@@ -150,6 +159,7 @@ impl LeaseMachine {
             }
             return;
         }
+
         let first = self.outbox.push_commands(extension);
         for (node, number) in self.nodes.iter_mut().zip(0_u8..) {
             node.on_extension_sent(
@@ -169,6 +179,7 @@ impl LeaseMachine {
         };
         let command = self.outbox.push_commands(extension);
         node.on_extension_sent(&mut self.extensions, id, command, extension.ttl);
+
         if node.needs_repair() {
             let repair = Broadcast {
                 kind: Kind::SetNxPx,
@@ -178,10 +189,12 @@ impl LeaseMachine {
         }
     }
 
+    /// Takes in the reply to the pending extension at `position`, as a vote of its node.
     pub(super) fn on_extension_reply(&mut self, position: usize, id: CommandId, vote: Vote) {
         let Some(extension) = self.extensions.on_reply(position, &vote) else {
             return;
         };
+
         let is_too_short = extension.guaranteed_ttl < extension.ttl && self.needs_whole_ttl();
         if let Some(node) = self.nodes.get_mut(extension.node.index()) {
             node.on_extension_reply(&extension, &vote);
@@ -193,11 +206,12 @@ impl LeaseMachine {
             };
             node.set_vote(id, vote);
         }
+
         self.decide_extension();
     }
 
-    /// Decides the current round, if there is one, and whether the lease is lost. A reply that comes after its round
-    /// can still show a loss.
+    /// Decides the current round, if there is one, and whether the lease is lost. A reply that
+    /// comes after its round can still show a loss.
     pub(super) fn decide_extension(&mut self) {
         let Phase::Held(held) = &self.phase else {
             return;
@@ -207,6 +221,7 @@ impl LeaseMachine {
         } else {
             Verdict::Pending
         };
+
         if verdict == Verdict::Won {
             let granted = quorum_ttl(&self.nodes).unwrap_or(held.requested_ttl);
             let valid_until = self.spec.valid_until(self.round.started, granted);
@@ -216,40 +231,50 @@ impl LeaseMachine {
         } else if self.possible_holders() < self.spec.quorum() {
             return self.lose(LossReason::Refused);
         }
+
+        // The round has failed, or its quorum came after the new validity had ended.
         if verdict != Verdict::Pending {
             self.not_extended();
         }
     }
 
+    /// Ends an extension or renewal that a quorum has granted, and plans the next one.
     fn extended(&mut self, granted: Ttl, valid_until: Instant) {
         let Phase::Held(held) = &mut self.phase else {
             return;
         };
         held.valid_until = held.valid_until.max(valid_until);
         held.failures = 0;
+
         let valid_until = held.end();
         if self.round.operation == Operation::Extend {
+            // Later renewals use the ttl that the caller has asked for.
             held.ttl = held.requested_ttl;
             self.outbox.push_event(Event::Extended { valid_until });
         } else {
             self.outbox.push_event(Event::Renewed { valid_until });
         }
+
         self.schedule_renewal(granted);
         self.begin_queued_extension();
     }
 
+    /// Reports an extension or renewal that has no quorum.
     fn not_extended(&mut self) {
         let mut cause = self.round.failure(&self.spec, &self.nodes, self.now);
         if self.round.operation == Operation::Renew {
             return self.renewal_failed(cause);
         }
+
         if self.needs_whole_ttl() {
             // After a hand-over that has failed, the driver releases the lease.
             cause.operation = Operation::Release;
         }
         self.outbox
             .push_event(Event::ExtendFailed(ExtendError::NotExtended(cause)));
-        // A shorter ttl may have brought the end of the lease nearer. The next renewal must come before it.
+
+        // A shorter ttl may have brought the end of the lease nearer. The next renewal must come
+        // before it.
         if let Phase::Held(held) = &mut self.phase {
             let third = held.valid_until.saturating_since(self.now) / 3;
             let soon = self.now.saturating_add(third.max(MIN_PAUSE));
@@ -258,26 +283,30 @@ impl LeaseMachine {
         self.round.live = false;
     }
 
+    /// Schedules another try of a failed renewal, or loses the lease if `renew_attempts` have
+    /// failed in a row.
     fn renewal_failed(&mut self, cause: QuorumError) {
         let config = self.spec.config();
         let Phase::Held(held) = &mut self.phase else {
             return;
         };
+
         held.failures = held.failures.saturating_add(1);
         let failures = NonZeroU32::new(held.failures).unwrap_or(NonZeroU32::MIN);
-        if config
-            .renew_attempts()
-            .is_some_and(|limit| failures >= limit)
+        if let Some(limit) = config.renew_attempts()
+            && failures >= limit
         {
             return self.lose(LossReason::RenewalFailed);
         }
+
+        // However long `retry_delay` is, the next try comes sooner than a regular renewal would.
         let interval = config.renew_interval(held.ttl).unwrap_or_default();
-        let retry_at = self
-            .now
-            .saturating_add(self.jittered(config.retry_delay().min(interval / 2)));
+        let pause = config.retry_delay().min(interval / 2);
+        let retry_at = self.now.saturating_add(self.jittered(pause));
         if let Phase::Held(held) = &mut self.phase {
             held.renew_at = Some(retry_at);
         }
+
         self.outbox.push_event(Event::RenewFailed {
             failures,
             retry_at,
@@ -286,8 +315,8 @@ impl LeaseMachine {
         self.begin_queued_extension();
     }
 
-    /// Ends the round and schedules the next renewal, one interval after the start of the round. `granted` may be less
-    /// than the requested ttl, and then the interval is shorter too.
+    /// Ends the round and schedules the next renewal, one interval after the start of the round.
+    /// `granted` may be less than the requested ttl, and then the interval is shorter too.
     fn schedule_renewal(&mut self, granted: Ttl) {
         self.round.live = false;
         let Phase::Held(held) = &mut self.phase else {

@@ -22,8 +22,8 @@ use crate::spec::LeaseSpec;
 use crate::time::Instant;
 use crate::token::{FencingToken, Token};
 
-/// Decides when a lease is held, as a pure state machine without clock, socket, thread or Redis client. It returns the
-/// commands to send, and takes in the replies.
+/// Decides when a lease is held, as a pure state machine without clock, socket, thread or Redis
+/// client. It returns the commands to send, and takes in the replies.
 ///
 /// # How to drive it
 ///
@@ -32,15 +32,18 @@ use crate::token::{FencingToken, Token};
 /// - Requests ([`acquire`](Self::acquire), [`extend`](Self::extend), [`release`](Self::release),
 ///   [`abandon`](Self::abandon)) fail only if the state does not allow them, or a ttl is out of
 ///   bounds. Then they change nothing.
-/// - Inputs ([`handle_reply`](Self::handle_reply), [`handle_timeout`](Self::handle_timeout), and the optional
-///   [`handle_hint`](Self::handle_hint) and [`set_wall_clock`](Self::set_wall_clock)) never fail.
-/// - Outputs come from [`poll_output`](Self::poll_output). Call it after requests and inputs until it returns
-///   [`Output::Wait`]. Several requests and inputs may come first.
+/// - Inputs ([`handle_reply`](Self::handle_reply), [`handle_timeout`](Self::handle_timeout), and
+///   the optional [`handle_hint`](Self::handle_hint) and [`set_wall_clock`](Self::set_wall_clock))
+///   never fail.
+/// - Outputs come from [`poll_output`](Self::poll_output). Call it after requests and inputs until
+///   it returns [`Output::Wait`]. Several requests and inputs may come first.
 /// - Getters take `&self`.
 ///
 /// ```
 /// use core::time::Duration;
-/// use redlock_core::{Config, Event, Instant, LeaseMachine, LeaseSpec, MemoryNode, Output, Patience, Token};
+/// use redlock_core::{
+///     Config, Event, Instant, LeaseMachine, LeaseSpec, MemoryNode, Output, Patience, Token,
+/// };
 ///
 /// let now = Instant::EPOCH;
 /// let mut node = MemoryNode::new();
@@ -64,8 +67,8 @@ use crate::token::{FencingToken, Token};
 ///
 /// # What it promises
 ///
-/// - A lease is held only after a quorum said yes, and only until `valid_until`. This time counts from the `now` of the
-///   input that sent the commands, so a delay can only shorten it.
+/// - A lease is held only after a quorum said yes, and only until `valid_until`. This time counts
+///   from the `now` of the input that sent the commands, so a delay can only shorten it.
 /// - After `handle_timeout(t)` and a drain, the next timeout lies after `t`.
 /// - `valid_until` grows only by an extension that a quorum granted.
 /// - Each acquire, extension and release ends with exactly one terminal [`Event`](crate::Event), by
@@ -74,14 +77,16 @@ use crate::token::{FencingToken, Token};
 /// - Hints only make it ask sooner. They grant nothing, and no deadline moves.
 /// - The same inputs give the same outputs, byte for byte.
 ///
-/// Two machines are equal if they behave alike from now on. The [`stats`](Self::stats) do not count.
+/// Two machines are equal if they behave alike from now on. The [`stats`](Self::stats) do not
+/// count.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LeaseMachine {
     pub(super) spec: LeaseSpec,
     pub(super) base: Token,
     pub(super) seed: u64,
     pub(super) now: Instant,
-    /// The number of the current attempt, counted over the life of the machine. Its token derives from it.
+    /// The number of the current attempt, counted over the life of the machine. Its token derives
+    /// from it.
     pub(super) attempt: u32,
     /// The fencing token of the lease, once it is acquired.
     pub(super) fencing: Option<FencingToken>,
@@ -107,7 +112,8 @@ pub enum LeaseState {
     Idle,
     /// A lease was requested. The machine makes an attempt, or waits for the next one.
     Acquiring,
-    /// The lease is held, as of the last input. It may have ended since: see [`LeaseMachine::is_held`].
+    /// The lease is held, as of the last input. It may have ended since: see
+    /// [`LeaseMachine::is_held`].
     Held,
     /// The lease ended before it was released.
     Lost(LossReason),
@@ -119,9 +125,9 @@ pub enum LeaseState {
 impl LeaseMachine {
     /// Creates a machine without a lease.
     ///
-    /// `base` must be 20 bytes from a cryptographic random source, fresh for this machine: the tokens of all its
-    /// attempts derive from it. `seed` determines the jitter. It need not be secret, but should differ between
-    /// contenders.
+    /// `base` must be 20 bytes from a cryptographic random source, fresh for this machine: the
+    /// tokens of all its attempts derive from it. `seed` determines the jitter. It need not be
+    /// secret, but should differ between contenders.
     #[must_use]
     pub fn new(spec: LeaseSpec, base: Token, seed: u64) -> Self {
         let nodes = spec.nodes().len();
@@ -146,9 +152,9 @@ impl LeaseMachine {
         }
     }
 
-    /// Returns how many outputs one request or input can add to the queue, for this many nodes: two commands per node
-    /// and two events. The commands are the cleanup of one attempt and the acquire of the next, or a renewal and a
-    /// repair.
+    /// Returns how many outputs one request or input can add to the queue, for this many nodes: two
+    /// commands per node and two events. The commands are the cleanup of one attempt and the
+    /// acquire of the next, or a renewal and a repair.
     #[must_use]
     pub const fn max_outputs(nodes: usize) -> usize {
         2 * nodes + 2
@@ -159,7 +165,8 @@ impl LeaseMachine {
         if self.outbox.is_empty() {
             return Output::Wait(self.next_wake());
         }
-        // The outbox is not empty, so this is never `None`. The default is here because the machine must not panic.
+        // The outbox is not empty, so this is never `None`. The default is here because the machine
+        // must not panic.
         self.outbox
             .pop(&self.spec, self.base)
             .unwrap_or(Output::Wait(None))
@@ -170,8 +177,8 @@ impl LeaseMachine {
 impl LeaseMachine {
     /// Takes in the reply to the command `id`, or the fault that stands in for it.
     ///
-    /// Replies may come in any order, late, more than once, or never. A reply that the machine does not wait for is
-    /// counted and changes nothing.
+    /// Replies may come in any order, late, more than once, or never. A reply that the machine does
+    /// not wait for is counted and changes nothing.
     pub fn handle_reply(&mut self, now: Instant, id: CommandId, reply: Result<Reply, Fault>) {
         self.input(now, |machine| machine.dispatch_reply(id, reply));
     }
@@ -189,13 +196,14 @@ impl LeaseMachine {
         });
     }
 
-    /// Runs one request or input. The machine's time never goes back. A lease whose time is over is lost before `act`
-    /// runs.
+    /// Runs one request or input. The machine's time never goes back. A lease whose time is over is
+    /// lost before `act` runs.
     pub(super) fn input<T>(&mut self, now: Instant, act: impl FnOnce(&mut Self) -> T) -> T {
         if now < self.now {
             self.stats.0.clock_regressions += 1;
         }
         self.now = self.now.max(now);
+
         let before = if cfg!(debug_assertions) {
             self.outbox.len()
         } else {
@@ -207,6 +215,7 @@ impl LeaseMachine {
         result
     }
 
+    /// Passes a reply to the part that awaits it. A reply that no part awaits is only counted.
     fn dispatch_reply(&mut self, id: CommandId, reply: Result<Reply, Fault>) {
         if let Some(index) = self.nodes.iter().position(|node| node.awaits_acquire(id)) {
             let repair = self.nodes[index].pending_write() == PendingWrite::Repair;
@@ -278,14 +287,15 @@ impl LeaseMachine {
         &self.spec
     }
 
-    /// Whether the machine can be dropped: there is no lease, no request and no unfinished cleanup, and all outputs
-    /// have been taken.
+    /// Whether the machine can be dropped: there is no lease, no request and no unfinished cleanup,
+    /// and all outputs have been taken.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         matches!(self.phase, Phase::Idle) && self.cleanup.is_empty() && self.outbox.is_empty()
     }
 
-    /// Whether [`poll_output`](Self::poll_output) would return a command or an event, not [`Output::Wait`].
+    /// Whether [`poll_output`](Self::poll_output) would return a command or an event, not
+    /// [`Output::Wait`].
     #[must_use]
     pub fn has_output(&self) -> bool {
         !self.outbox.is_empty()
@@ -333,7 +343,8 @@ impl LeaseMachine {
         }
     }
 
-    /// Returns a delete of the current token at every node. Other commands to all nodes start from it too.
+    /// Returns a delete of the current token at every node. Other commands to all nodes start from
+    /// it too.
     pub(super) fn broadcast(&self) -> Broadcast {
         Broadcast {
             deadline: self.operation_deadline(),

@@ -15,8 +15,8 @@ use crate::spec::LeaseSpec;
 use crate::time::Instant;
 use crate::token::{FencingToken, Token};
 
-/// How many entries one request or input usually adds: an event, and the commands that follow it. Failures add more,
-/// but they allocate a report as well.
+/// How many entries one request or input usually adds: an event, and the commands that follow it.
+/// Failures add more, but they allocate a report as well.
 const TYPICAL_LEN: usize = 2;
 
 /// The queue between the machine and the driver.
@@ -99,7 +99,8 @@ impl Outbox {
         }
     }
 
-    /// Queues a command to each node of the broadcast. Returns the id of the first; the others follow in order.
+    /// Queues a command to each node of the broadcast. Returns the id of the first; the others
+    /// follow in order.
     pub(super) fn push_commands(&mut self, broadcast: Broadcast) -> CommandId {
         let id = CommandId::new(self.next_id);
         let count = u64::from(broadcast.end.saturating_sub(broadcast.next));
@@ -110,6 +111,7 @@ impl Outbox {
         id
     }
 
+    /// Queues an event. Large and rare events are boxed, which keeps the entries small.
     #[inline]
     pub(super) fn push_event(&mut self, event: Event) {
         self.queue.push_back(match event {
@@ -136,9 +138,11 @@ impl Outbox {
         });
     }
 
-    /// Removes the oldest command or event. Commands are built for a lease on `spec`, with tokens derived from `base`.
+    /// Removes the oldest command or event. Commands are built for a lease on `spec`, with tokens
+    /// derived from `base`.
     #[inline]
     pub(super) fn pop(&mut self, spec: &LeaseSpec, base: Token) -> Option<Output> {
+        // A broadcast yields one command for each node in `next..end`, and stays until the last.
         if let Some(Entry::Broadcast {
             deadline,
             ttl,
@@ -155,6 +159,7 @@ impl Outbox {
                 key: Arc::clone(spec.resource()),
                 intent: intent(spec, *kind, base.for_attempt(*attempt), *ttl),
             };
+
             *next = next.saturating_add(1);
             self.queued_commands = self.queued_commands.wrapping_sub(1);
             if next >= end {
@@ -162,6 +167,7 @@ impl Outbox {
             }
             return Some(Output::Send(command));
         }
+
         Some(Output::Event(match self.queue.pop_front()? {
             Entry::Acquired {
                 valid_until,
@@ -228,7 +234,8 @@ mod tests {
         let spec =
             LeaseSpec::new("lock", ["a", "b", "c"].map(Into::into), Config::default()).unwrap();
         let base = Token::from_bytes([7; Token::LEN]);
-        let (deadline, ttl) = (Instant::EPOCH, spec.config().ttl());
+        let deadline = Instant::EPOCH;
+        let ttl = spec.config().ttl();
         let acquire = Broadcast {
             deadline,
             ttl,

@@ -13,7 +13,8 @@ use crate::token::FencingToken;
 #[must_use = "an output that is dropped is lost"]
 #[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Output {
-    /// Send this command, and pass the reply to [`LeaseMachine::handle_reply`](crate::LeaseMachine::handle_reply).
+    /// Send this command, and pass the reply to
+    /// [`LeaseMachine::handle_reply`](crate::LeaseMachine::handle_reply).
     Send(Command),
     /// Tell the user.
     Event(Event),
@@ -33,7 +34,8 @@ pub enum Event {
         valid_until: Instant,
         /// The fencing token, if the lease takes one.
         fencing: Option<FencingToken>,
-        /// The number of the attempt, counted from 1. All attempts of this request count, hinted ones included.
+        /// The number of the attempt, counted from 1. All attempts of this request count, hinted
+        /// ones included.
         attempt: u32,
     },
     /// An acquire ended without a lease.
@@ -42,9 +44,10 @@ pub enum Event {
     AttemptFailed {
         /// The number of the attempt, counted as in [`Acquired`](Self::Acquired).
         attempt: u32,
-        /// When the next attempt is due, if no hints cause an earlier one. A hinted attempt does not move this time.
-        /// If it lasts until then, the next attempt follows at once. An attempt that failed only because the nodes gave
-        /// different fencing numbers is repeated at once too.
+        /// When the next attempt is due, if no hints cause an earlier one. A hinted attempt does
+        /// not move this time. If it lasts until then, the next attempt follows at once. An attempt
+        /// that failed only because the nodes gave different fencing numbers is repeated at once
+        /// too.
         retry_at: Instant,
         /// The replies of the nodes.
         cause: NotAcquired,
@@ -89,7 +92,8 @@ pub enum Event {
     LostAtRelease,
 }
 
-/// The reason for the time that [`LeaseMachine::next_timeout`](crate::LeaseMachine::next_timeout) returns.
+/// The reason for the time that [`LeaseMachine::next_timeout`](crate::LeaseMachine::next_timeout)
+/// returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum TimerKind {
@@ -119,8 +123,8 @@ pub struct MachineStats {
     pub unknown_replies: u64,
     /// Clock readings that were earlier than the one before.
     pub clock_regressions: u64,
-    /// Cleanups that were forgotten, because there were too many or because a node never replied. The keys that they
-    /// may have left behind expire with their ttl.
+    /// Cleanups that were forgotten, because there were too many or because a node never replied.
+    /// The keys that they may have left behind expire with their ttl.
     pub forgotten_cleanups: u64,
     /// Attempts in which the nodes gave different fencing numbers.
     pub fencing_disagreements: u64,

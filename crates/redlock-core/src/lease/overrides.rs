@@ -1,4 +1,5 @@
-//! Remembers which commands have an [`Override`]. The driver may take a command after its attempt has ended.
+//! Remembers which commands have an [`Override`]. The driver may take a command after its attempt
+//! has ended.
 
 use core::ops::Range;
 
@@ -15,7 +16,8 @@ pub(super) struct Overrides {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct TakeOver {
     pub(super) ticket: Token,
-    /// The numbers of its commands. The range is open until an ordinary acquire or a repair can follow.
+    /// The numbers of its commands. The range is open until an ordinary acquire or a repair can
+    /// follow.
     pub(super) ids: Range<u64>,
 }
 

@@ -9,15 +9,16 @@ use crate::error::LossReason;
 use crate::lease::TimerKind;
 use crate::time::Instant;
 
-/// The shortest pause between two attempts or two renewals. It keeps a `retry_delay` of zero from making a busy loop.
-/// No attempt starts with less time than this.
+/// The shortest pause between two attempts or two renewals. It keeps a `retry_delay` of zero from
+/// making a busy loop. No attempt starts with less time than this.
 pub(super) const MIN_PAUSE: Duration = Duration::from_millis(1);
 
 /// How often an attempt is repeated at once because the nodes gave different fencing numbers.
 ///
-/// A repetition proposes more than every number that a node has reported. So it fails only if a node that had not
-/// replied is further ahead, or if other clients take numbers at the same time. The second repetition covers the first
-/// case. In the other one, a pause helps as after a split vote.
+/// A repetition proposes more than every number that a node has reported. So it fails only if a
+/// node that had not replied is further ahead, or if other clients take numbers at the same time.
+/// The second repetition covers the first case. In the other one, a pause helps as after a split
+/// vote.
 pub(super) const MAX_REPETITIONS: u8 = 2;
 
 /// The phase of a lease.
@@ -37,8 +38,9 @@ pub(super) enum Phase {
 pub enum Patience {
     /// Makes this many attempts, but at least one.
     Attempts(u32),
-    /// Tries until this instant. The first attempt is always made and gets its full operation timeout. If a
-    /// later one has less time, the silence of a node does not replace the reason that earlier attempts found.
+    /// Tries until this instant. The first attempt is always made and gets its full operation
+    /// timeout. If a later one has less time, the silence of a node does not replace the reason
+    /// that earlier attempts found.
     Until(Instant),
 }
 
@@ -55,7 +57,8 @@ pub(super) struct Acquiring {
     pub(super) failure: AttemptFailure,
     /// The last attempt was repeated because a connection had died while it was idle.
     pub(super) was_stale: bool,
-    /// What was known before the last attempt, if that one has less than its operation timeout and may end the wait.
+    /// What was known before the last attempt, if that one has less than its operation timeout and
+    /// may end the wait.
     pub(super) earlier: Option<Box<AttemptReport>>,
     /// How often the last attempt was repeated because the nodes gave different fencing numbers.
     pub(super) repetitions: u8,
@@ -80,8 +83,8 @@ pub(super) enum Stage {
 pub(super) enum Attempt {
     /// It was due.
     Scheduled,
-    /// Hints cut a pause short. If the attempt fails, the pause continues and ends at the same time as before.
-    /// The attempt itself lasts until `end` at most.
+    /// Hints cut a pause short. If the attempt fails, the pause continues and ends at the same time
+    /// as before. The attempt itself lasts until `end` at most.
     Hinted {
         retry_at: Instant,
         end: Instant,
@@ -124,8 +127,8 @@ impl Acquiring {
         }
     }
 
-    /// Counts a repetition of the current attempt. Returns `false` if it was repeated as often as allowed, or if less
-    /// than [`MIN_PAUSE`] is left for it.
+    /// Counts a repetition of the current attempt. Returns `false` if it was repeated as often as
+    /// allowed, or if less than [`MIN_PAUSE`] is left for it.
     pub(super) fn may_repeat(&mut self, now: Instant, end: Option<Instant>) -> bool {
         let in_time = end.is_none_or(|end| end.saturating_since(now) >= MIN_PAUSE);
         let may_repeat = in_time && self.repetitions < MAX_REPETITIONS;
@@ -133,8 +136,9 @@ impl Acquiring {
         may_repeat
     }
 
-    /// Returns when to make the next attempt, or `None` if there is none left.
-    pub(super) fn next_attempt(
+    /// Returns when to make the next attempt, or `None` if there is none left. Records if it is the
+    /// final one before the time is over.
+    pub(super) fn plan_next_attempt(
         &mut self,
         now: Instant,
         pause: Duration,
@@ -146,19 +150,20 @@ impl Acquiring {
                 (self.scheduled_attempts < attempts).then_some(retry_at)
             }
             Patience::Until(end) if retry_at < end => Some(retry_at),
-            // The pause would last longer than the patience. One more attempt comes shortly before the end. Without it,
-            // a patience shorter than the pause would end at once instead of being used for waiting.
+            // The pause would last longer than the patience. One more attempt comes shortly before
+            // the end. Without it, a patience shorter than the pause would end at once instead of
+            // being used for waiting.
             Patience::Until(end) => {
                 let left = end.saturating_since(now);
                 if self.final_attempt || left < 2 * MIN_PAUSE {
                     return None;
                 }
                 self.final_attempt = true;
+
                 let time_for_attempt = operation_timeout.min(left / 4);
-                Some(
-                    end.saturating_sub(time_for_attempt)
-                        .max(now.saturating_add(MIN_PAUSE)),
-                )
+                let start = end.saturating_sub(time_for_attempt);
+                let earliest = now.saturating_add(MIN_PAUSE);
+                Some(start.max(earliest))
             }
         }
     }
@@ -169,7 +174,8 @@ impl Acquiring {
 pub(super) struct Held {
     pub(super) valid_until: Instant,
     pub(super) hold_until: Option<Instant>,
-    /// The ttl that a renewal requests: that of the acquire, later that of the last successful extension.
+    /// The ttl that a renewal requests: that of the acquire, later that of the last successful
+    /// extension.
     pub(super) ttl: Ttl,
     /// The ttl that the current round requests.
     pub(super) requested_ttl: Ttl,
@@ -203,7 +209,8 @@ impl Held {
         }
     }
 
-    /// Returns when a renewal is due. During a round there is no such time: the renewal waits for the round to end.
+    /// Returns when a renewal is due. During a round there is no such time: the renewal waits for
+    /// the round to end.
     pub(super) const fn renewal(&self, round_live: bool) -> Option<Instant> {
         if round_live { None } else { self.renew_at }
     }

@@ -31,17 +31,19 @@ impl LeaseMachine {
         if self.round.live {
             at = earliest(at, self.round.deadline);
         }
+
         match &self.phase {
-            Phase::Acquiring(acquiring) => acquiring
-                .due()
-                .or_else(|| self.repetition_due())
-                .map_or(at, |due| earliest(at, due)),
+            Phase::Acquiring(acquiring) => {
+                match acquiring.due().or_else(|| self.repetition_due()) {
+                    Some(due) => earliest(at, due),
+                    None => at,
+                }
+            }
             Phase::Held(held) => {
-                let renewal = held.renewal(self.round.live);
-                earliest(
-                    renewal.map_or(at, |renewal| earliest(at, renewal)),
-                    held.end(),
-                )
+                if let Some(renewal) = held.renewal(self.round.live) {
+                    at = earliest(at, renewal);
+                }
+                earliest(at, held.end())
             }
             Phase::Idle | Phase::Lost(_) | Phase::Releasing => at,
         }

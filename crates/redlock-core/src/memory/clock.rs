@@ -4,7 +4,8 @@ use core::time::Duration;
 
 use crate::time::Instant;
 
-/// A reading of a node's clock, in nanoseconds. Signed, because a clock can be set back to before the driver's epoch.
+/// A reading of a node's clock, in nanoseconds. Signed, because a clock can be set back to before
+/// the driver's epoch.
 pub(super) type Reading = i128;
 
 /// Converts the driver's time to the node's.
@@ -31,8 +32,8 @@ impl NodeClock {
         self.reading = self.reading.saturating_sub(nanos(by));
     }
 
-    /// Makes the clock run fast by this many parts per million from `now` on. It can stand still, but not run
-    /// backwards.
+    /// Makes the clock run fast by this many parts per million from `now` on. It can stand still,
+    /// but not run backwards.
     pub(super) fn set_drift(&mut self, now: Instant, ppm: i32) {
         self.reading = self.read(now);
         self.anchor = now;
@@ -49,7 +50,8 @@ pub(super) const fn after(from: Reading, span: Duration) -> Reading {
 pub(super) fn between(from: Reading, to: Reading) -> Duration {
     const SECOND: u128 = 1_000_000_000;
     let nanos = to.saturating_sub(from).max(0).cast_unsigned();
-    let (seconds, rest) = (u64::try_from(nanos / SECOND), u32::try_from(nanos % SECOND));
+    let seconds = u64::try_from(nanos / SECOND);
+    let rest = u32::try_from(nanos % SECOND);
     seconds.map_or(Duration::MAX, |seconds| {
         Duration::new(seconds, rest.unwrap_or_default())
     })

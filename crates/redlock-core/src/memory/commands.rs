@@ -10,7 +10,8 @@ use crate::config::Ttl;
 use crate::holder::{HolderInfo, StoredValue};
 use crate::token::Token;
 
-/// Executes `intent`.
+/// Executes a command as Redis would. A special `script` takes the place of the usual command for
+/// `intent`, and the resources in `extras` take the place of `key`.
 pub(super) fn execute(
     mut server: Server<'_>,
     key: &str,
@@ -19,36 +20,38 @@ pub(super) fn execute(
     script: &MemoryScript,
 ) -> Reply {
     if let MemoryScript::Model(model, arguments) = script {
-        return model(&mut ModelCall {
+        let mut call = ModelCall {
             key,
             arguments,
             server,
-        })
-        .unwrap_or_else(Reply::Error);
+        };
+        return model(&mut call).unwrap_or_else(Reply::Error);
     }
-    let all_keys = || {
-        extras
-            .resources
-            .clone()
-            .unwrap_or_else(|| [key.into()].into())
+
+    let all_keys = || match &extras.resources {
+        Some(resources) => Arc::clone(resources),
+        None => [key.into()].into(),
     };
     if let MemoryScript::Override(overridden) = script {
         return server
             .execute_override(&all_keys(), intent, extras.proposal, *overridden)
             .unwrap_or_else(Reply::Error);
     }
-    if let (MemoryScript::DelayedRelease(replacement), Intent::CompareAndPexpire { token, ttl }) =
-        (script, intent)
+
+    if let MemoryScript::DelayedRelease(replacement) = script
+        && let Intent::CompareAndPexpire { token, ttl } = intent
     {
         return server
             .delayed_release(&all_keys(), *token, *ttl, *replacement)
             .unwrap_or_else(Reply::Error);
     }
+
     if let Some(resources) = &extras.resources {
         return server
             .execute_on_all(resources, intent, extras.proposal)
             .unwrap_or_else(Reply::Error);
     }
+
     let reply = match intent {
         Intent::SetNxPx { token, ttl } => server.set_nx_px(key, *token, *ttl),
         Intent::FencedAcquire { fence, token, ttl } => match extras.proposal {
@@ -63,7 +66,8 @@ pub(super) fn execute(
     reply.unwrap_or_else(Reply::Error)
 }
 
-/// The server while it executes one command. `now` does not change, as in Redis while a script runs.
+/// The server while it executes one command. `now` does not change, as in Redis while a script
+/// runs.
 #[derive(Debug)]
 pub(super) struct Server<'a> {
     pub(super) keys: &'a mut Keyspace,
@@ -108,7 +112,9 @@ impl Server<'_> {
         Ok(Reply::Int(1))
     }
 
-    /// Runs [`DELAYED_RELEASE`](crate::script::DELAYED_RELEASE).
+    /// Runs [`DELAYED_RELEASE`](crate::script::DELAYED_RELEASE): each key with `token` gets
+    /// `replacement` and `ttl`. Replies 1 if all keys then have the replacement, so a repetition
+    /// succeeds too.
     fn delayed_release(
         &mut self,
         keys: &[Arc<str>],
@@ -216,14 +222,14 @@ mod tests {
 
     #[test]
     fn reply_and_value_for_each_key_and_intent() {
-        let (yes, no) = (Reply::Int(1), Reply::Int(0));
+        let yes = Reply::Int(1);
+        let no = Reply::Int(0);
         // The value of the key (`None`: no key), the intent, the reply, and the value afterwards.
-        let (ours, theirs) = (OURS.to_hex(), THEIRS.to_hex());
-        let (ours, theirs, odd) = (
-            Some(ours.as_str()),
-            Some(theirs.as_str()),
-            Some("set by hand"),
-        );
+        let ours = OURS.to_hex();
+        let theirs = THEIRS.to_hex();
+        let ours = Some(ours.as_str());
+        let theirs = Some(theirs.as_str());
+        let odd = Some("set by hand");
         let table = [
             (None, set(OURS), Reply::Ok, ours),
             (ours, set(OURS), Reply::Nil, ours),
@@ -291,7 +297,9 @@ mod tests {
 
     #[test]
     fn later_commands_do_not_change_a_delayed_release() {
-        let (id, node, key) = (CommandId::new(0), NodeId::new(0), "lock".into());
+        let id = CommandId::new(0);
+        let node = NodeId::new(0);
+        let key = "lock".into();
         let command = Command {
             id,
             node,
@@ -299,10 +307,8 @@ mod tests {
             key,
             intent: pexpire(OURS),
         };
-        let (extras, release) = (
-            CommandExtras::default(),
-            DelayedRelease::new(OURS.replacement(), at(500)),
-        );
+        let extras = CommandExtras::default();
+        let release = DelayedRelease::new(OURS.replacement(), at(500));
         let mut node = MemoryNode::new();
         assert_eq!(
             node.execute_delayed_release(at(0), &command, &extras, release),
@@ -329,7 +335,8 @@ mod tests {
     #[test]
     fn read_only_node_refuses_only_writes() {
         let read_only = || error("READONLY", "You can't write against a read only replica.");
-        let (ours, odd) = (OURS.to_hex(), Some("7"));
+        let ours = OURS.to_hex();
+        let odd = Some("7");
         let ours = Some(ours.as_str());
         let table = [
             (None, None, set(OURS), read_only()),

@@ -11,17 +11,17 @@ use crate::memory::MemoryNode;
 use crate::time::Instant;
 
 /// # Faults
-/// Each fault stays until it is switched off. Methods without a `now` do not execute the requests that are due: to
-/// execute them under the old settings, call [`poll`](Self::poll) first.
+/// Each fault stays until it is switched off. Methods without a `now` do not execute the requests
+/// that are due: to execute them under the old settings, call [`poll`](Self::poll) first.
 impl MemoryNode {
-    /// Refuses new requests, as a closed port does: they fail at once and are certainly not executed. Pending requests
-    /// are not affected. To simulate a crash, also restart the server.
+    /// Refuses new requests, as a closed port does: they fail at once and are certainly not
+    /// executed. Pending requests are not affected. To simulate a crash, also restart the server.
     pub const fn refuse(&mut self, refuse: bool) {
         self.faults.refusing = refuse;
     }
 
-    /// Refuses writes with `READONLY`, as a replica does. An intent that writes nothing gets its normal reply: a
-    /// compare-and-delete of a key with another token returns 0.
+    /// Refuses writes with `READONLY`, as a replica does. An intent that writes nothing gets its
+    /// normal reply: a compare-and-delete of a key with another token returns 0.
     pub const fn set_read_only(&mut self, read_only: bool) {
         self.faults.read_only = read_only;
     }
@@ -36,19 +36,20 @@ impl MemoryNode {
         self.faults.loses_replies = lose;
     }
 
-    /// Sets how long a new request takes to arrive. After a shorter delay is set, a new request can overtake earlier
-    /// ones, as if it used another connection.
+    /// Sets how long a new request takes to arrive. After a shorter delay is set, a new request can
+    /// overtake earlier ones, as if it used another connection.
     pub const fn set_request_delay(&mut self, delay: Duration) {
         self.faults.request_delay = delay;
     }
 
-    /// Sets how long a reply takes after its request was executed. Replies can overtake each other as requests can.
+    /// Sets how long a reply takes after its request was executed. Replies can overtake each other
+    /// as requests can.
     pub const fn set_reply_delay(&mut self, delay: Duration) {
         self.faults.reply_delay = delay;
     }
 
-    /// Stops the node, as SIGSTOP stops a server. It accepts requests, and executes them in order when it resumes.
-    /// Meanwhile keys expire, and replies that were already sent arrive.
+    /// Stops the node, as SIGSTOP stops a server. It accepts requests, and executes them in order
+    /// when it resumes. Meanwhile keys expire, and replies that were already sent arrive.
     pub const fn hang(&mut self) {
         self.faults.hangs_until = Some(NEVER);
     }
@@ -63,19 +64,17 @@ impl MemoryNode {
         if let Some(end) = self.faults.hangs_until.take() {
             // Requests that came during the hang are executed at its end, not when they arrived.
             let end = end.min(now);
-            for request in self
-                .requests
-                .iter_mut()
-                .take_while(|request| request.due < end)
-            {
+            let requests = self.requests.iter_mut();
+            for request in requests.take_while(|request| request.due < end) {
                 request.due = end;
             }
         }
+
         self.run_until(now);
     }
 
-    /// Restarts the server without its data. Requests without a reply fail with an unknown outcome, because their
-    /// connection broke, and are not executed any more. A hang ends.
+    /// Restarts the server without its data. Requests without a reply fail with an unknown outcome,
+    /// because their connection broke, and are not executed any more. A hang ends.
     pub fn restart_empty(&mut self) {
         self.keys = Keyspace::default();
         self.restart_with_data();
@@ -83,6 +82,7 @@ impl MemoryNode {
 
     /// Restarts the server with its data, as if loaded from disk. Expired keys stay expired.
     pub fn restart_with_data(&mut self) {
+        // The connection breaks, so each command in transit fails at once, executed or not.
         let cause = Cause::described(CauseKind::Disconnected, "the server restarted");
         let replies = mem::take(&mut self.replies)
             .into_iter()
@@ -99,6 +99,7 @@ impl MemoryNode {
                 result: result.clone(),
             })
             .collect();
+
         self.faults.hangs_until = None;
         self.run.restart();
     }
@@ -113,8 +114,8 @@ impl MemoryNode {
         self.clock.jump_back(by);
     }
 
-    /// Makes the node's clock run fast by this many parts per million from `now` on, or slow if the number is negative.
-    /// At -1 000 000 and below it stands still.
+    /// Makes the node's clock run fast by this many parts per million from `now` on, or slow if the
+    /// number is negative. At -1 000 000 and below it stands still.
     pub fn set_clock_drift(&mut self, now: Instant, parts_per_million: i32) {
         self.run_until(now);
         self.clock.set_drift(now, parts_per_million);

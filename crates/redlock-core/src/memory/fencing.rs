@@ -12,8 +12,8 @@ use crate::token::Token;
 const TOO_LARGE: u64 = 1 << 53;
 
 impl Server<'_> {
-    /// Runs [`FENCED_ACQUIRE`](crate::script::FENCED_ACQUIRE). A read-only server runs this and the other scripts up to
-    /// their first write.
+    /// Runs [`FENCED_ACQUIRE`](crate::script::FENCED_ACQUIRE). A read-only server runs this and the
+    /// other scripts up to their first write.
     pub(super) fn fenced_acquire(
         &mut self,
         key: &str,
@@ -24,17 +24,17 @@ impl Server<'_> {
         if self.value(key).is_some() {
             return Ok(Reply::Int(0));
         }
-        if self
-            .value(fence)
-            .is_some_and(|counter| counter.starts_with('-'))
-        {
+        let counter = self.value(fence);
+        if counter.is_some_and(|counter| counter.starts_with('-')) {
             return Err(ServerError::new("ERR", "the fencing counter is negative"));
         }
+
         self.incr(fence)?;
         self.psetex(key, token, ttl)?;
-        Ok(self
-            .value(fence)
-            .map_or(Reply::Nil, |counter| Reply::Text(counter.as_bytes().into())))
+        match self.value(fence) {
+            Some(counter) => Ok(Reply::Text(counter.as_bytes().into())),
+            None => Ok(Reply::Nil),
+        }
     }
 
     /// Runs [`FENCED_ACQUIRE_WITH_PROPOSAL`](crate::script::FENCED_ACQUIRE_WITH_PROPOSAL).
@@ -68,6 +68,7 @@ impl Server<'_> {
             let message = "the fencing counter or the proposed number is too large";
             return Err(ServerError::new("ERR", message));
         }
+
         self.check_writable()?;
         let text = format!("{number}");
         self.keys.put(fence, text.as_str().into(), None);
@@ -93,20 +94,23 @@ impl Server<'_> {
             Some(entry) => (parse_integer(&entry.value), entry.expires),
             None => (Some(0), None),
         };
+
         let number = number
             .ok_or_else(|| ServerError::new("ERR", "value is not an integer or out of range"))?;
         let next = number
             .checked_add(1)
             .ok_or_else(|| ServerError::new("ERR", "increment or decrement would overflow"))?;
+
         self.keys.put(key, format!("{next}").into(), expires);
         Ok(())
     }
 }
 
-/// Reads a counter as Redis does: without plus sign, space or leading zero. The caller has refused negative numbers.
+/// Reads a counter as Redis does: without plus sign, space or leading zero. The caller has refused
+/// negative numbers.
 fn parse_integer(text: &str) -> Option<i64> {
     let canonical = text == "0" || text.starts_with(|first| matches!(first, '1'..='9'));
-    text.parse().ok().filter(|_| canonical)
+    if canonical { text.parse().ok() } else { None }
 }
 
 fn is_positive_integer(text: &str) -> bool {

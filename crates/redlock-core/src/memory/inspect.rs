@@ -31,8 +31,8 @@ impl Pttl {
 }
 
 /// # Direct access
-/// These methods ignore the simulated faults. The getters do not execute requests that are due: if there are any, call
-/// [`poll`](Self::poll) first.
+/// These methods ignore the simulated faults. The getters do not execute requests that are due: if
+/// there are any, call [`poll`](Self::poll) first.
 impl MemoryNode {
     /// Returns how often the server was restarted. Use it as the run id.
     #[must_use]
@@ -40,8 +40,9 @@ impl MemoryNode {
         self.run.restarts()
     }
 
-    /// Returns how long the server has been running, on its own clock. After a restart this counts from the next call
-    /// that takes `&mut self` and a `now`. A server that was never restarted returns [`Duration::MAX`].
+    /// Returns how long the server has been running, on its own clock. After a restart this counts
+    /// from the next call that takes `&mut self` and a `now`. A server that was never restarted
+    /// returns [`Duration::MAX`].
     #[must_use]
     pub fn uptime(&self, now: Instant) -> Duration {
         self.run.uptime(self.clock.read(now))

@@ -6,11 +6,13 @@ use alloc::sync::Arc;
 use super::clock::Reading;
 use super::script::ModelData;
 
-/// Keys, values and expiry times. Every method ignores an expired key, whether it has been removed yet or not.
+/// Keys, values and expiry times. Every method ignores an expired key, whether it has been removed
+/// yet or not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Keyspace {
     entries: BTreeMap<Arc<str>, Entry>,
-    /// The expiry times in `entries`, in order. So `clear_expired` costs nothing while no key has expired.
+    /// The expiry times in `entries`, in order. So `clear_expired` costs nothing while no key has
+    /// expired.
     expiries: BTreeSet<(Reading, Arc<str>)>,
     /// What the models of other crates keep, such as queues.
     pub(super) models: BTreeMap<Arc<str>, ModelData>,

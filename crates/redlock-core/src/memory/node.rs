@@ -14,16 +14,17 @@ use crate::command::{Command, CommandExtras, DelayedRelease, Fault, Intent, Repl
 use crate::holder::HolderInfo;
 use crate::time::Instant;
 
-/// Models one Redis server. It executes the four intents as Redis 7 does, on keys in memory, and can simulate the
-/// faults of a server and of the network.
+/// Models one Redis server. It executes the four intents as Redis 7 does, on keys in memory, and
+/// can simulate the faults of a server and of the network.
 ///
-/// It does no I/O. [`execute`](Self::execute) returns the reply at once and ignores the simulated faults. To include
-/// them, [`submit`](Self::submit) a command and [`poll`](Self::poll) for replies, again at
-/// [`next_timeout`](Self::next_timeout). A request is executed as of the time at which it was due, however late the
-/// poll is. `now` must not go back from call to call.
+/// It does no I/O. [`execute`](Self::execute) returns the reply at once and ignores the simulated
+/// faults. To include them, [`submit`](Self::submit) a command and [`poll`](Self::poll) for
+/// replies, again at [`next_timeout`](Self::next_timeout). A request is executed as of the time at
+/// which it was due, however late the poll is. `now` must not go back from call to call.
 ///
 /// It differs from Redis in two ways:
-/// - A key is gone exactly when its ttl is over. Redis counts whole milliseconds and drops the key up to 1 ms later.
+/// - A key is gone exactly when its ttl is over. Redis counts whole milliseconds and drops the key
+///   up to 1 ms later.
 /// - Keys and values are text, and an error in a script does not name the script and line.
 ///
 /// `Debug` shows keys and values, tokens included.
@@ -107,8 +108,8 @@ impl MemoryNode {
         Self::default()
     }
 
-    /// Executes `intent` on `key` at once, without delays, hangs, losses and refusals. A read-only node is read-only
-    /// here too.
+    /// Executes `intent` on `key` at once, without delays, hangs, losses and refusals. A read-only
+    /// node is read-only here too.
     pub fn execute(&mut self, now: Instant, key: &str, intent: &Intent) -> Reply {
         self.execute_with_extras(now, key, intent, &CommandExtras::default())
     }
@@ -125,8 +126,8 @@ impl MemoryNode {
         self.execute_script(now, key, intent, extras, &MemoryScript::OfIntent, None)
     }
 
-    /// Does what [`execute`](Self::execute) does, for a [delayed release](crate::LeaseMachine::delayed_release). The keys
-    /// get the ttl of the intent.
+    /// Does what [`execute`](Self::execute) does, for a [delayed
+    /// release](crate::LeaseMachine::delayed_release). The keys get the ttl of the intent.
     pub fn execute_delayed_release(
         &mut self,
         now: Instant,
@@ -138,8 +139,8 @@ impl MemoryNode {
         self.execute_script(now, &command.key, &command.intent, extras, &script, None)
     }
 
-    /// Sends a command to the node. [`poll`](Self::poll) returns its reply together with `ticket`. The reply may come
-    /// after the deadline of the command, or never.
+    /// Sends a command to the node. [`poll`](Self::poll) returns its reply together with `ticket`.
+    /// The reply may come after the deadline of the command, or never.
     ///
     /// The caller chooses the tickets. Those of pending requests should differ.
     ///
@@ -165,8 +166,8 @@ impl MemoryNode {
         self.submit_script(now, ticket, command, extras, MemoryScript::OfIntent, None)
     }
 
-    /// Does what [`submit`](Self::submit) does, for a [delayed release](crate::LeaseMachine::delayed_release). The keys
-    /// get the ttl of the intent.
+    /// Does what [`submit`](Self::submit) does, for a [delayed
+    /// release](crate::LeaseMachine::delayed_release). The keys get the ttl of the intent.
     ///
     /// # Errors
     /// As for [`submit`](Self::submit).
@@ -188,8 +189,8 @@ impl MemoryNode {
         )
     }
 
-    /// Does what [`execute`](Self::execute) does, with any script. Values get `holder` behind their token. Not part of
-    /// the API.
+    /// Does what [`execute`](Self::execute) does, with any script. Values get `holder` behind their
+    /// token. Not part of the API.
     #[doc(hidden)]
     pub fn execute_script(
         &mut self,
@@ -204,8 +205,8 @@ impl MemoryNode {
         commands::execute(self.server(now, holder), key, intent, extras, script)
     }
 
-    /// Does what [`submit`](Self::submit) does, with any script. Values get `holder` behind their token. Not part of
-    /// the API.
+    /// Does what [`submit`](Self::submit) does, with any script. Values get `holder` behind their
+    /// token. Not part of the API.
     #[doc(hidden)]
     pub fn submit_script(
         &mut self,
@@ -217,6 +218,7 @@ impl MemoryNode {
         holder: Option<Arc<HolderInfo>>,
     ) -> Result<(), Fault> {
         self.run_until(now);
+
         if self.faults.refusing {
             let cause = Cause::with_detail(CauseKind::Unreachable, "connection refused");
             return Err(Fault::NotExecuted(cause));
@@ -227,30 +229,26 @@ impl MemoryNode {
         if self.requests.len() + self.replies.len() >= Self::MAX_PENDING {
             return Err(Fault::NotExecuted(Cause::new(CauseKind::Overloaded)));
         }
+
         let due = now.saturating_add(self.faults.request_delay);
-        let position = self.requests.partition_point(|request| request.due <= due);
-        let (key, intent, extras) = (
-            Arc::clone(&command.key),
-            command.intent.clone(),
-            extras.clone(),
-        );
-        self.requests.insert(
-            position,
-            Request {
-                due,
-                ticket,
-                key,
-                intent,
-                extras,
-                script,
-                holder,
-            },
-        );
+        let request = Request {
+            due,
+            ticket,
+            key: Arc::clone(&command.key),
+            intent: command.intent.clone(),
+            extras: extras.clone(),
+            script,
+            holder,
+        };
+
+        // The queue is sorted by arrival. Requests that arrive together keep their order.
+        let position = self.requests.partition_point(|queued| queued.due <= due);
+        self.requests.insert(position, request);
         Ok(())
     }
 
-    /// Executes the requests that are due, and returns the next reply that has arrived by `now`. Call it until it
-    /// returns `None`.
+    /// Executes the requests that are due, and returns the next reply that has arrived by `now`.
+    /// Call it until it returns `None`.
     pub fn poll(&mut self, now: Instant) -> Option<(u64, Result<Reply, Fault>)> {
         self.run_until(now);
         if self.replies.front()?.due > now {
@@ -261,8 +259,8 @@ impl MemoryNode {
             .map(|reply| (reply.ticket, reply.result))
     }
 
-    /// Returns when to [`poll`](Self::poll) next, if no other method is called before. Returns `None` if there is
-    /// nothing to wait for.
+    /// Returns when to [`poll`](Self::poll) next, if no other method is called before. Returns
+    /// `None` if there is nothing to wait for.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
         let resumes_at = self.faults.hangs_until.unwrap_or(Instant::EPOCH);
@@ -283,27 +281,21 @@ impl MemoryNode {
         if self.faults.hangs_until.is_some_and(|end| end <= now) {
             self.resume(now);
         }
+
         while let Some(request) = self.next_request(now) {
-            let Request {
-                due,
-                key,
-                intent,
-                extras,
-                script,
-                holder,
-                ..
-            } = &request;
+            let server = self.server(request.due, request.holder.as_deref());
             let reply = commands::execute(
-                self.server(*due, holder.as_deref()),
-                key,
-                intent,
-                extras,
-                script,
+                server,
+                &request.key,
+                &request.intent,
+                &request.extras,
+                &request.script,
             );
             if !self.faults.loses_replies {
                 self.queue_reply(request, reply);
             }
         }
+
         self.keys.clear_expired(self.clock.read(now));
         self.run.begin(self.clock.read(now));
     }
@@ -329,7 +321,8 @@ impl MemoryNode {
     }
 
     fn server<'a>(&'a mut self, now: Instant, holder: Option<&'a HolderInfo>) -> Server<'a> {
-        let (now, read_only) = (self.clock.read(now), self.faults.read_only);
+        let now = self.clock.read(now);
+        let read_only = self.faults.read_only;
         Server {
             keys: &mut self.keys,
             now,

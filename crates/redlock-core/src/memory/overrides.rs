@@ -16,10 +16,12 @@ impl Server<'_> {
         overridden: Override,
     ) -> Result<Reply, ServerError> {
         match (overridden, intent, keys) {
+            // Raises the fencing counter to at least `number`, if all keys still have our token.
             (Override::RaiseCounter(number), Intent::FencedAcquire { fence, token, .. }, _) => {
                 if !keys.iter().all(|key| self.holds(key, *token)) {
                     return Ok(Reply::Int(0));
                 }
+
                 let counter = self.counter(fence)?;
                 let is_smaller = counter
                     .parse()
@@ -29,10 +31,13 @@ impl Server<'_> {
                 } else {
                     counter.into()
                 };
+
                 self.check_writable()?;
                 self.keys.put(fence, raised, None);
                 Ok(Reply::Int(1))
             }
+
+            // Replaces the ticket in the key with our token, and replies as the acquire would.
             (
                 Override::TakeOver(ticket),
                 Intent::SetNxPx { token, ttl } | Intent::FencedAcquire { token, ttl, .. },
@@ -52,6 +57,7 @@ impl Server<'_> {
                 self.psetex(key, *token, *ttl)?;
                 Ok(reply)
             }
+
             _ => Err(ServerError::new(
                 "ERR",
                 "there is no script for this command",

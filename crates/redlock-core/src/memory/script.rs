@@ -1,4 +1,5 @@
-//! Says which script a command runs, and lets another crate model a script of its own. Not part of the API.
+//! Says which script a command runs, and lets another crate model a script of its own. Not part of
+//! the API.
 
 use alloc::boxed::Box;
 use alloc::string::ToString as _;
@@ -26,7 +27,8 @@ pub enum MemoryScript {
     DelayedRelease(Token),
     /// The script of this override.
     Override(Override),
-    /// A function that models the script of another crate, and the `ARGV` of that script. The intent is ignored.
+    /// A function that models the script of another crate, and the `ARGV` of that script. The
+    /// intent is ignored.
     Model(
         fn(&mut ModelCall<'_>) -> Result<Reply, ServerError>,
         Vec<Vec<u8>>,

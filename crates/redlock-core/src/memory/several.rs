@@ -17,36 +17,43 @@ impl Server<'_> {
         let holds = |server: &Self, key: &Arc<str>| server.holds(key, intent.token());
         match intent {
             Intent::SetNxPx { token, ttl } | Intent::FencedAcquire { token, ttl, .. } => {
-                if let Some(taken) = (1_i64..)
+                // A refusal names the first key that is taken, counted from 1 as in Lua.
+                let taken = (1_i64..)
                     .zip(keys)
-                    .find(|(_, key)| self.value(key).is_some())
-                {
-                    return Ok(Reply::Array([Reply::Int(taken.0)].into()));
+                    .find(|(_, key)| self.value(key).is_some());
+                if let Some((number, _)) = taken {
+                    return Ok(Reply::Array([Reply::Int(number)].into()));
                 }
+
                 let reply = match intent {
                     Intent::FencedAcquire { fence, .. } => {
                         self.raise_counter(fence, proposal.unwrap_or_default())?
                     }
                     _ => Reply::Ok,
                 };
-                keys.iter()
-                    .try_for_each(|key| self.psetex(key, *token, *ttl))?;
+                for key in keys {
+                    self.psetex(key, *token, *ttl)?;
+                }
                 Ok(reply)
             }
             Intent::CompareAndDelete { .. } => {
+                // Our keys are deleted even if others are lost, but then the reply is 0.
                 let held: Vec<_> = keys.iter().filter(|key| holds(self, key)).collect();
                 if !held.is_empty() {
                     self.check_writable()?;
                 }
-                held.iter().for_each(|key| self.keys.remove(key));
+                for key in &held {
+                    self.keys.remove(key);
+                }
                 Ok(Reply::Int(i64::from(held.len() == keys.len())))
             }
             Intent::CompareAndPexpire { token, ttl } => {
                 if !keys.iter().all(|key| holds(self, key)) {
                     return Ok(Reply::Int(0));
                 }
-                keys.iter()
-                    .try_for_each(|key| self.psetex(key, *token, *ttl))?;
+                for key in keys {
+                    self.psetex(key, *token, *ttl)?;
+                }
                 Ok(Reply::Int(1))
             }
         }
@@ -67,18 +74,18 @@ mod tests {
 
     #[test]
     fn all_keys_are_taken_extended_and_deleted_or_none() {
-        let (token, ttl) = (OURS, Ttl::from_millis(100).unwrap());
+        let token = OURS;
+        let ttl = Ttl::from_millis(100).unwrap();
         let set = Intent::SetNxPx { token, ttl };
         let fenced = Intent::FencedAcquire {
             fence: "fence".into(),
             token,
             ttl,
         };
-        let (extend, delete) = (
-            Intent::CompareAndPexpire { token, ttl },
-            Intent::CompareAndDelete { token },
-        );
-        let (yes, no) = (Reply::Int(1), Reply::Int(0));
+        let extend = Intent::CompareAndPexpire { token, ttl };
+        let delete = Intent::CompareAndDelete { token };
+        let yes = Reply::Int(1);
+        let no = Reply::Int(0);
         let taken = |place| Reply::Array([Reply::Int(place)].into());
         let [ours, theirs] = [OURS, THEIRS].map(|token| token.to_hex());
         let [ours, theirs] = [&ours, &theirs].map(|hex| Some(hex.as_str()));

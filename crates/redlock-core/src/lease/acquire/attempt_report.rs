@@ -31,15 +31,17 @@ impl AttemptReport {
         }
     }
 
-    /// Returns the report for an attempt that had less than its operation timeout, and followed `earlier`.
+    /// Returns the report for an attempt that had less than its operation timeout, and followed
+    /// `earlier`.
     ///
-    /// A healthy node may be silent for such a time. So unless the replies explain the failure, the earlier report
-    /// stands, with the refusals and faults of this attempt. A yes is not added: together with earlier ones, it could
-    /// look like a quorum.
+    /// A healthy node may be silent for such a time. So unless the replies explain the failure, the
+    /// earlier report stands, with the refusals and faults of this attempt. A yes is not added:
+    /// together with earlier ones, it could look like a quorum.
     pub(in crate::lease) fn or_earlier(self, earlier: &Self) -> Self {
         if self.is_explained() {
             return self;
         }
+
         let Self {
             failure,
             mut quorum,
@@ -50,15 +52,17 @@ impl AttemptReport {
             }
         }
         quorum.succeeded = count(&quorum, |outcome| *outcome == Outcome::Yes);
+
         let possible = quorum.succeeded + count(&quorum, |outcome| *outcome == Outcome::NotAwaited);
-        if failure != AttemptFailure::NoQuorum
-            && quorum.succeeded < quorum.required
-            && possible >= quorum.required
-        {
-            // The earlier quorum has lost a vote, but nodes that were not awaited could have replaced it.
+        let had_quorum = failure != AttemptFailure::NoQuorum;
+        let lacks_quorum = quorum.succeeded < quorum.required;
+        if had_quorum && lacks_quorum && possible >= quorum.required {
+            // The earlier quorum has lost a vote, but nodes that were not awaited could have
+            // replaced it.
             return earlier.clone();
         }
-        let failure = if quorum.succeeded < quorum.required {
+
+        let failure = if lacks_quorum {
             AttemptFailure::NoQuorum
         } else {
             failure
@@ -68,7 +72,8 @@ impl AttemptReport {
 
     /// Whether the replies explain the failure without the nodes that ran out of time.
     fn is_explained(&self) -> bool {
-        let (nodes, failed) = (self.quorum.nodes.len(), count(&self.quorum, has_failed));
+        let nodes = self.quorum.nodes.len();
+        let failed = count(&self.quorum, has_failed);
         let voted = count(&self.quorum, |outcome| {
             matches!(outcome, Outcome::Yes | Outcome::No)
         });
@@ -79,8 +84,8 @@ impl AttemptReport {
     }
 }
 
-/// Whether the node has failed in another way than by running out of time, or of room for the commands of callers
-/// whose waits end together.
+/// Whether the node has failed in another way than by running out of time, or of room for the
+/// commands of callers whose waits end together.
 fn has_failed(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Fault(fault) if !matches!(fault.cause().kind(), CauseKind::Timeout | CauseKind::Overloaded))
 }

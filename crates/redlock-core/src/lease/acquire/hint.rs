@@ -11,42 +11,48 @@ use crate::lease::phase::{Acquiring, Attempt, MIN_PAUSE, Pause, Phase};
 use crate::lease::{LeaseMachine, Patience};
 use crate::time::Instant;
 
-/// The longest time for which hints are ignored after a first split vote. It is long compared with the time between
-/// contenders that were woken by the same release, and short compared with a pause.
+/// The longest time for which hints are ignored after a first split vote. It is long compared with
+/// the time between contenders that were woken by the same release, and short compared with a
+/// pause.
 const HINT_HOLDOFF: Duration = Duration::from_millis(8);
 
 /// The input.
 impl LeaseMachine {
     /// Tells the machine that the key of `node` may have gone: released or expired.
     ///
-    /// A hint proves nothing. It may be lost, late, wrong or repeated, and a node need not send any. It can only cut
-    /// short the pause after a failed attempt. That happens when a quorum of nodes may be free: nodes that said yes to
-    /// that attempt, and nodes with a hint since. Then another attempt starts at once. Outside a pause, a hint changes
-    /// nothing.
+    /// A hint proves nothing. It may be lost, late, wrong or repeated, and a node need not send
+    /// any. It can only cut short the pause after a failed attempt. That happens when a quorum of
+    /// nodes may be free: nodes that said yes to that attempt, and nodes with a hint since. Then
+    /// another attempt starts at once. Outside a pause, a hint changes nothing.
     ///
     /// - A hinted attempt does not count as one of [`Patience::Attempts`] and does not move
-    ///   the schedule. The next attempt comes when it would have come without hints, and ends a hinted one that is
-    ///   undecided. With less than 1 ms to go until then, no hinted attempt starts.
-    /// - Each set of hints allows one attempt: after it has failed, new hints are needed, and a node counts once. So
-    ///   `n` hints cause at most `n` attempts. After an attempt without any votes, a whole quorum must be hinted at.
+    ///   the schedule. The next attempt comes when it would have come without hints, and ends a
+    ///   hinted one that is undecided. With less than 1 ms to go until then, no hinted attempt
+    ///   starts.
+    /// - Each set of hints allows one attempt: after it has failed, new hints are needed, and a
+    ///   node counts once. So `n` hints cause at most `n` attempts. After an attempt without any
+    ///   votes, a whole quorum must be hinted at.
     /// - If a late yes completes the quorum, the hints so far are forgotten, and their nodes are
     ///   [`watched`](Self::watched) again.
-    /// - After a split vote, which is an attempt with votes but without a quorum, hints are ignored for a random time:
-    ///   up to 8 ms, up to twice as long after each further split vote in a hinted attempt, and never more than half of
-    ///   the pause. All contenders delete their keys at the same moment, and each sees that as a hint. Without the
-    ///   random delay they would all retry together and split the vote again. The first delay is short, because a vote
-    ///   may also be the late effect of a release, and then there is nothing to wait for.
-    /// - After an attempt that reached a quorum, but too late or with different fencing numbers, hints change nothing:
-    ///   no contender was in the way.
+    /// - After a split vote, which is an attempt with votes but without a quorum, hints are ignored
+    ///   for a random time: up to 8 ms, up to twice as long after each further split vote in a
+    ///   hinted attempt, and never more than half of the pause. All contenders delete their keys at
+    ///   the same moment, and each sees that as a hint. Without the random delay they would all
+    ///   retry together and split the vote again. The first delay is short, because a vote may also
+    ///   be the late effect of a release, and then there is nothing to wait for.
+    /// - After an attempt that reached a quorum, but too late or with different fencing numbers,
+    ///   hints change nothing: no contender was in the way.
     pub fn handle_hint(&mut self, now: Instant, node: NodeId) {
         self.input(now, |machine| machine.apply_hint(node, Instant::EPOCH));
     }
 
-    /// Does what [`handle_hint`](Self::handle_hint) does, but on a single node and with [`Patience::Until`], the next
-    /// scheduled attempt waits for the hinted one. For `redlock-driver`, and not part of the API.
+    /// Does what [`handle_hint`](Self::handle_hint) does, but on a single node and with
+    /// [`Patience::Until`], the next scheduled attempt waits for the hinted one. For
+    /// `redlock-driver`, and not part of the API.
     ///
-    /// One node cannot split a vote, so a new attempt has no better chance than the one in flight. And on etcd an acquire
-    /// deletes the caller's place in the line, so a caller that gave up a granted attempt would lose its turn.
+    /// One node cannot split a vote, so a new attempt has no better chance than the one in flight.
+    /// And on etcd an acquire deletes the caller's place in the line, so a caller that gave up a
+    /// granted attempt would lose its turn.
     #[doc(hidden)]
     pub fn handle_hint_with_full_timeout(&mut self, now: Instant, node: NodeId) {
         let end = match self.phase {
@@ -59,10 +65,12 @@ impl LeaseMachine {
         self.input(now, |machine| machine.apply_hint(node, end));
     }
 
-    /// Returns the nodes at which to watch the key: those that refused the last attempt, because another client has
-    /// the key, and that have no hint since. Returns none outside a pause, or if hints cannot shorten the pause.
+    /// Returns the nodes at which to watch the key: those that refused the last attempt, because
+    /// another client has the key, and that have no hint since. Returns none outside a pause, or if
+    /// hints cannot shorten the pause.
     ///
-    /// Each pause follows an attempt of its own, so [`token`](Self::token) tells one pause from another.
+    /// Each pause follows an attempt of its own, so [`token`](Self::token) tells one pause from
+    /// another.
     pub fn watched(&self) -> impl Iterator<Item = NodeId> + '_ {
         let useful = self.pause().is_some()
             && self.taken_nodes().count() + self.possibly_free() >= self.spec.quorum();
@@ -71,16 +79,20 @@ impl LeaseMachine {
 }
 
 impl LeaseMachine {
-    /// Starts an attempt if enough nodes may be free. It may last until the next one is due, or until `end` if that is later.
+    /// Starts an attempt if enough nodes may be free. It may last until the next one is due, or
+    /// until `end` if that is later.
     fn apply_hint(&mut self, node: NodeId, end: Instant) {
         let Some(pause) = self.pause() else { return };
         if self.now < self.ignore_hints_until(pause) {
             return;
         }
+
+        // Each node counts once.
         match self.nodes.get_mut(node.index()) {
             Some(node) if !node.hinted => node.hinted = true,
             Some(_) | None => return,
         }
+
         let in_time = pause.retry_at.saturating_since(self.now) >= MIN_PAUSE;
         if in_time && self.possibly_free() >= self.spec.quorum() {
             let Pause {
@@ -106,25 +118,31 @@ impl LeaseMachine {
     }
 
     /// Returns until when hints are ignored in this pause.
+    ///
+    /// After a split vote, all contenders get their hints at the same moment. A random delay, whose
+    /// limit doubles with each split vote, keeps them from colliding again.
     fn ignore_hints_until(&self, pause: Pause) -> Instant {
         if Tally::of(&self.nodes).yes == 0 {
             return pause.since;
         }
+
         let half = pause.retry_at.saturating_since(pause.since) / 2;
         let doubled = 1_u32
             .checked_shl(pause.split_votes.into())
             .unwrap_or(u32::MAX);
         let longest = HINT_HOLDOFF.saturating_mul(doubled).min(half);
         let longest = u64::try_from(longest.as_nanos()).unwrap_or(u64::MAX);
-        // The seed differs from attempt to attempt, but each call in the same pause gives the same result.
+
+        // The seed differs from attempt to attempt, but each call in the same pause gives the same
+        // result.
         let mut random =
             SmallRng::seed_from_u64(self.seed ^ u64::from(self.attempt).rotate_left(48));
-        pause
-            .since
-            .saturating_add(Duration::from_nanos(random.random_range(0..=longest)))
+        let delay = Duration::from_nanos(random.random_range(0..=longest));
+        pause.since.saturating_add(delay)
     }
 
-    /// Counts the nodes that may be free: they said yes, so our key is being deleted there, or have a hint.
+    /// Counts the nodes that may be free: they said yes, so our key is being deleted there, or have
+    /// a hint.
     fn possibly_free(&self) -> usize {
         let free = |node: &&NodeState| node.vote.is_yes() || node.hinted;
         self.nodes.iter().filter(free).count()
@@ -139,8 +157,9 @@ impl LeaseMachine {
             .map(|(_, number)| NodeId::new(number))
     }
 
-    /// Lets the nodes be watched again if a late yes has completed a quorum that may be free. Only a hint starts an
-    /// attempt, and a node that has one is not watched, so otherwise none would come.
+    /// Lets the nodes be watched again if a late yes has completed a quorum that may be free. Only
+    /// a hint starts an attempt, and a node that has one is not watched, so otherwise none would
+    /// come.
     pub(super) fn forget_sufficient_hints(&mut self) {
         if self.possibly_free() >= self.spec.quorum() {
             self.forget_hints();
@@ -283,7 +302,8 @@ mod tests {
 
     #[test]
     fn hints_are_forgotten_when_the_request_ends() {
-        let (mut hinted, mut unhinted) = (pausing(3), pausing(3));
+        let mut hinted = pausing(3);
+        let mut unhinted = pausing(3);
         hinted.handle_hint(LATER, NodeId::new(1));
         assert_ne!(hinted, unhinted);
         hinted.abandon(LATER);

@@ -21,15 +21,18 @@ use crate::time::Instant;
 impl LeaseMachine {
     /// Requests the lease. Ends with [`Event::Acquired`] or [`Event::AcquireFailed`].
     ///
-    /// Each attempt sends an acquire with a token of its own to all nodes at once. It is decided as soon as a quorum
-    /// said yes or has become impossible. After a failed attempt the machine deletes the token at every node. The next
-    /// attempt comes after `retry_delay` plus 0 to 50 % of it, or sooner: see [`handle_hint`](Self::handle_hint).
+    /// Each attempt sends an acquire with a token of its own to all nodes at once. It is decided as
+    /// soon as a quorum said yes or has become impossible. After a failed attempt the machine
+    /// deletes the token at every node. The next attempt comes after `retry_delay` plus 0 to 50 %
+    /// of it, or sooner: see [`handle_hint`](Self::handle_hint).
     ///
-    /// With fencing, the quorum must have given the same number. If it gave different ones, the attempt is repeated at
-    /// once, up to two times. With [`Patience::Attempts`], repetitions are part of their attempt and share its timeout.
+    /// With fencing, the quorum must have given the same number. If it gave different ones, the
+    /// attempt is repeated at once, up to two times. With [`Patience::Attempts`], repetitions are
+    /// part of their attempt and share its timeout.
     ///
     /// # Errors
-    /// [`AlreadyHeld`] while a lease is held or another request is unfinished. A lost lease can be requested again.
+    /// [`AlreadyHeld`] while a lease is held or another request is unfinished. A lost lease can be
+    /// requested again.
     pub fn acquire(&mut self, now: Instant, patience: Patience) -> Result<(), AlreadyHeld> {
         self.input(now, |machine| {
             machine.begin_acquire(patience)?;
@@ -40,8 +43,9 @@ impl LeaseMachine {
 
     /// Gives up the lease or the acquire, for a caller that has gone away.
     ///
-    /// An acquire ends as cancelled, and a lease with [`Event::Lost`] and [`LossReason::Closed`]. Either way the
-    /// machine deletes the token at every node. A release that has started continues.
+    /// An acquire ends as cancelled, and a lease with [`Event::Lost`] and [`LossReason::Closed`].
+    /// Either way the machine deletes the token at every node. A release that has started
+    /// continues.
     pub fn abandon(&mut self, now: Instant) {
         self.input(now, |machine| match &machine.phase {
             Phase::Idle | Phase::Releasing => {}
@@ -69,6 +73,7 @@ impl LeaseMachine {
 }
 
 impl LeaseMachine {
+    /// Enters the phase of acquiring, without an attempt yet. Deletes the keys of a lost lease.
     #[inline]
     pub(super) fn begin_acquire(&mut self, patience: Patience) -> Result<(), AlreadyHeld> {
         match self.phase {
@@ -77,6 +82,7 @@ impl LeaseMachine {
             Phase::Acquiring(_) | Phase::Held(_) | Phase::Releasing => return Err(AlreadyHeld),
         }
         self.end_take_over();
+
         self.phase = Phase::Acquiring(Acquiring {
             patience,
             scheduled_attempts: 0,
@@ -92,6 +98,7 @@ impl LeaseMachine {
         Ok(())
     }
 
+    /// Starts an attempt, which is limited to the time that its hint or the [`Patience`] allows.
     pub(super) fn begin_attempt(&mut self, attempt: Attempt) {
         let Phase::Acquiring(acquiring) = &mut self.phase else {
             return;
@@ -99,6 +106,7 @@ impl LeaseMachine {
         acquiring.was_stale = false;
         acquiring.stage = Stage::Attempting(attempt);
         acquiring.repetitions = 0;
+
         let end = match (attempt, acquiring.patience) {
             _ if acquiring.attempts == 0 => None,
             (Attempt::Hinted { end, .. }, _) => Some(end),
@@ -106,14 +114,15 @@ impl LeaseMachine {
             (Attempt::Scheduled, Patience::Until(end)) => Some(end),
             (Attempt::Scheduled, Patience::Attempts(_)) => None,
         };
+
         if attempt == Attempt::Scheduled {
             acquiring.scheduled_attempts = acquiring.scheduled_attempts.saturating_add(1);
         }
         self.send_acquires(end);
     }
 
-    /// Repeats the current attempt, in which the nodes gave different fencing numbers. Returns `false` if it must not
-    /// be repeated.
+    /// Repeats the current attempt, in which the nodes gave different fencing numbers. Returns
+    /// `false` if it must not be repeated.
     fn repeat_attempt(&mut self) -> bool {
         let Phase::Acquiring(acquiring) = &mut self.phase else {
             return false;
@@ -127,6 +136,7 @@ impl LeaseMachine {
         if !acquiring.may_repeat(self.now, end) {
             return false;
         }
+
         let attempt = acquiring.attempts;
         self.report_attempt(attempt, self.now);
         self.send_acquires(end);
@@ -141,19 +151,25 @@ impl LeaseMachine {
             .now
             .saturating_add(self.spec.operation_timeout())
             .min(valid_until);
+
+        // An attempt with too little time may learn nothing. If it may be the last one, keep what
+        // is known so far for the error.
         let is_cut_short = end.is_some_and(|end| end < deadline) && self.may_be_last();
         let earlier = is_cut_short.then(|| Box::new(self.final_report()));
+
         let Phase::Acquiring(acquiring) = &mut self.phase else {
             return;
         };
         acquiring.attempts = acquiring.attempts.saturating_add(1);
         acquiring.earlier = earlier;
         let deadline = end.map_or(deadline, |end| end.min(deadline));
+
         // After an overflow the number belongs to an attempt that was made 2^32 attempts ago.
         self.attempt = self.attempt.wrapping_add(1);
         self.fencing = None;
         self.proposer.begin_attempt(self.now);
         self.round.begin(Operation::Acquire, self.now, deadline);
+
         let acquire = Broadcast {
             deadline,
             kind: self.acquire_kind(),
@@ -166,8 +182,8 @@ impl LeaseMachine {
         }
     }
 
-    /// Takes in a reply to the acquire of the current attempt, or to a repair. Once the lease is held, the reply only
-    /// shows whether this node holds our key too.
+    /// Takes in a reply to the acquire of the current attempt, or to a repair. Once the lease is
+    /// held, the reply only shows whether this node holds our key too.
     pub(super) fn on_acquire_reply(&mut self, index: usize, id: CommandId, vote: Vote) {
         let Some(node) = self.nodes.get_mut(index) else {
             return;
@@ -182,21 +198,25 @@ impl LeaseMachine {
         self.decide_acquire();
     }
 
+    /// Does what is due in an acquire: decides an attempt, ends a pause, or reports the failure.
     pub(super) fn acquire_timeout(&mut self) {
         let Phase::Acquiring(acquiring) = &self.phase else {
             return;
         };
+
         match acquiring.stage {
             Stage::Attempting(_) => self.decide_acquire(),
             Stage::Pausing(pause) if self.now >= pause.retry_at => match acquiring.patience {
-                // No node could reply in the time that is left, and the last attempt's replies say more.
+                // No node could reply in the time that is left, and the last attempt's replies say
+                // more.
                 Patience::Until(end)
                     if acquiring.attempts > 0 && end.saturating_since(self.now) < MIN_PAUSE =>
                 {
                     self.report_failure();
                 }
                 Patience::Until(_) | Patience::Attempts(_) => {
-                    if !self.skip_attempt(pause) {
+                    let was_skipped = self.skip_attempt(pause);
+                    if !was_skipped {
                         self.begin_attempt(Attempt::Scheduled);
                     }
                 }
@@ -206,72 +226,84 @@ impl LeaseMachine {
         }
     }
 
+    /// Ends the current attempt if the replies so far, or its deadline, decide it.
     pub(super) fn decide_acquire(&mut self) {
         match self.judge_attempt() {
             Verdict::Pending => {}
-            Verdict::Failed if self.repeat_if_stale() => {}
-            Verdict::Failed => self.fail_attempt(AttemptFailure::NoQuorum),
+            Verdict::Failed => {
+                let was_repeated = self.repeat_if_stale();
+                if !was_repeated {
+                    self.fail_attempt(AttemptFailure::NoQuorum);
+                }
+            }
             Verdict::Disagreed => self.fail_attempt(AttemptFailure::Disagreed),
             Verdict::Won => {
                 let valid_until = self
                     .spec
                     .valid_until(self.round.started, self.spec.config().ttl());
-                if self.now < valid_until {
-                    let number = match &self.phase {
-                        Phase::Acquiring(acquiring) => acquiring.attempts,
-                        Phase::Idle | Phase::Held(_) | Phase::Lost(_) | Phase::Releasing => return,
-                    };
-                    if self.spec.fencing_key().is_some() {
-                        self.fencing = common_number(&self.nodes).map(|(fencing, _)| fencing);
-                    }
-                    self.hold(valid_until, number);
-                } else {
-                    self.fail_attempt(AttemptFailure::Expired);
+                if self.now >= valid_until {
+                    // The quorum came so late that the keys may have expired.
+                    return self.fail_attempt(AttemptFailure::Expired);
                 }
+
+                let Phase::Acquiring(acquiring) = &self.phase else {
+                    return;
+                };
+                if self.spec.fencing_key().is_some() {
+                    self.fencing = common_number(&self.nodes).map(|(fencing, _)| fencing);
+                }
+                self.hold(valid_until, acquiring.attempts);
             }
         }
     }
 
+    /// Deletes the keys of a failed attempt. Repeats it at once if only the fencing numbers
+    /// differed and a repetition is allowed.
     fn fail_attempt(&mut self, failure: AttemptFailure) {
         self.round.live = false;
         self.start_cleanup(false);
         if let Phase::Acquiring(acquiring) = &mut self.phase {
             acquiring.failure = failure;
         }
+
         if failure == AttemptFailure::Disagreed {
             self.stats.0.fencing_disagreements += 1;
-            if !self.takes_second_step() && self.repeat_attempt() {
-                return;
+            if !self.takes_second_step() {
+                let was_repeated = self.repeat_attempt();
+                if was_repeated {
+                    return;
+                }
             }
         }
-        let pause = self.jittered(self.spec.config().retry_delay());
+
+        self.pause_or_give_up();
+    }
+
+    /// Pauses after a failed attempt until the next is due. If none is left, the acquire fails.
+    fn pause_or_give_up(&mut self) {
+        let now = self.now;
+        let retry_delay = self.jittered(self.spec.config().retry_delay());
         let operation_timeout = self.spec.operation_timeout();
-        let (now, split_vote) = (
-            self.now,
-            (1..self.spec.quorum()).contains(&Tally::of(&self.nodes).yes),
-        );
+        let votes = Tally::of(&self.nodes).yes;
+        let is_split_vote = 0 < votes && votes < self.spec.quorum();
         let Phase::Acquiring(acquiring) = &mut self.phase else {
             return;
         };
-        let hinted_in = match acquiring.stage {
+
+        let was_hinted = matches!(acquiring.stage, Stage::Attempting(Attempt::Hinted { .. }));
+        let pause = match acquiring.stage {
+            // A hint has interrupted a pause, which goes on until the same time as before.
             Stage::Attempting(Attempt::Hinted {
                 retry_at,
                 split_votes,
                 ..
-            }) => Some((retry_at, split_votes)),
-            Stage::Attempting(Attempt::Scheduled) | Stage::Pausing(_) | Stage::Reporting(_) => None,
-        };
-        let pause = match hinted_in {
-            Some((retry_at, split_votes)) => {
-                let split_votes = split_votes.saturating_add(u8::from(split_vote));
-                Some(Pause {
-                    since: now,
-                    retry_at,
-                    split_votes,
-                })
-            }
-            None => {
-                let retry_at = acquiring.next_attempt(now, pause, operation_timeout);
+            }) => Some(Pause {
+                since: now,
+                retry_at,
+                split_votes: split_votes.saturating_add(u8::from(is_split_vote)),
+            }),
+            Stage::Attempting(Attempt::Scheduled) | Stage::Pausing(_) | Stage::Reporting(_) => {
+                let retry_at = acquiring.plan_next_attempt(now, retry_delay, operation_timeout);
                 retry_at.map(|retry_at| Pause {
                     since: now,
                     retry_at,
@@ -279,19 +311,22 @@ impl LeaseMachine {
                 })
             }
         };
+
         if let Some(pause) = pause {
             let retry_at = pause.retry_at;
             acquiring.stage = Stage::Pausing(pause);
             let attempt = acquiring.attempts;
             self.report_attempt(attempt, retry_at);
-            if hinted_in.is_some() {
+            if was_hinted {
                 // The hinted attempt may have lasted until the next scheduled one is due.
                 self.acquire_timeout();
             }
             return;
         }
-        // The failure is certain, but its reason may not be: one missing reply can make the difference between
-        // "unreachable" and "taken at some nodes". Wait for it for a tenth of the operation timeout.
+
+        // The failure is certain, but its reason may not be: one missing reply can make the
+        // difference between "unreachable" and "taken at some nodes". Wait for it for a tenth of
+        // the operation timeout.
         let report_at = now
             .saturating_add(operation_timeout / 10)
             .min(self.round.deadline);
@@ -299,8 +334,8 @@ impl LeaseMachine {
         self.report_when_explained();
     }
 
-    /// Adds a late reply to the report of a failed attempt. A yes after the deadline is left out: with it, the report
-    /// of a failure could list a quorum that said yes.
+    /// Adds a late reply to the report of a failed attempt. A yes after the deadline is left out:
+    /// with it, the report of a failure could list a quorum that said yes.
     pub(super) fn explain_failure(&mut self, node: NodeId, id: CommandId, vote: Vote) {
         if (self.now < self.round.deadline || !matches!(vote, Vote::Yes(_)))
             && let Some(node) = self.nodes.get_mut(node.index())
@@ -311,6 +346,7 @@ impl LeaseMachine {
         self.report_when_explained();
     }
 
+    /// Reports the failed acquire, unless a reply that is still awaited could change the reason.
     fn report_when_explained(&mut self) {
         let Phase::Acquiring(Acquiring {
             stage: Stage::Reporting(at),
@@ -320,17 +356,19 @@ impl LeaseMachine {
         else {
             return;
         };
-        let explained = *failure != AttemptFailure::NoQuorum
-            || self.now >= *at
-            || Tally::of(&self.nodes).pending == 0
-            || self
-                .round
-                .failure(&self.spec, &self.nodes, self.now)
-                .obstacle()
-                == Obstacle::Taken;
-        if explained {
+
+        let awaits_replies = self.now < *at && Tally::of(&self.nodes).pending > 0;
+        let reason_may_change =
+            awaits_replies && *failure == AttemptFailure::NoQuorum && !self.is_taken();
+        if !reason_may_change {
             self.report_failure();
         }
+    }
+
+    /// Returns whether the refusals alone prevent a quorum in the last attempt.
+    fn is_taken(&self) -> bool {
+        let failure = self.round.failure(&self.spec, &self.nodes, self.now);
+        failure.obstacle() == Obstacle::Taken
     }
 
     /// Reports a failed attempt that another one follows.
@@ -400,7 +438,8 @@ impl LeaseMachine {
         };
         let mut quorum = self.round.failure(&self.spec, &self.nodes, self.now);
         if self.is_taking_over() {
-            // A refusal says that the key does not have the token of the ticket, and not that another client has it.
+            // A refusal says that the key does not have the token of the ticket, and not that
+            // another client has it.
             quorum.operation = Operation::Extend;
         }
         AttemptReport { failure, quorum }

@@ -9,8 +9,9 @@ use crate::time::Instant;
 
 /// For `redlock-driver`, and not part of the API. Neither method moves the end of an acquire.
 impl LeaseMachine {
-    /// Does what [`acquire`](Self::acquire) does, but begins with the pause that follows the first attempt.
-    /// [Hints](Self::handle_hint) then cause that attempt. If the patience allows no pause, it is made at once.
+    /// Does what [`acquire`](Self::acquire) does, but begins with the pause that follows the first
+    /// attempt. [Hints](Self::handle_hint) then cause that attempt. If the patience allows no
+    /// pause, it is made at once.
     ///
     /// # Errors
     /// As for `acquire`.
@@ -22,13 +23,17 @@ impl LeaseMachine {
     ) -> Result<(), AlreadyHeld> {
         self.input(now, |machine| {
             machine.begin_acquire(patience)?;
-            let (now, timeout) = (machine.now, machine.spec.operation_timeout());
+
+            let now = machine.now;
+            let timeout = machine.spec.operation_timeout();
             let pause = machine.jittered(machine.spec.config().retry_delay());
             let Phase::Acquiring(acquiring) = &mut machine.phase else {
                 return Ok(());
             };
+
+            // The first attempt counts as made.
             acquiring.scheduled_attempts = 1;
-            match acquiring.next_attempt(now, pause, timeout) {
+            match acquiring.plan_next_attempt(now, pause, timeout) {
                 Some(retry_at) => {
                     acquiring.stage = Stage::Pausing(Pause {
                         since: now,
@@ -44,8 +49,8 @@ impl LeaseMachine {
         })
     }
 
-    /// Leaves out the attempts that are due before `until`. They count as made. The last attempt is never left out,
-    /// because only the nodes can refuse a lease.
+    /// Leaves out the attempts that are due before `until`. They count as made. The last attempt is
+    /// never left out, because only the nodes can refuse a lease.
     #[doc(hidden)]
     pub const fn skip_attempts_until(&mut self, until: Instant) {
         if let Phase::Acquiring(acquiring) = &mut self.phase {
@@ -55,16 +60,18 @@ impl LeaseMachine {
 }
 
 impl LeaseMachine {
-    /// Goes on with a pause that has ended, if its attempt is to be left out.
+    /// Goes on with a pause that has ended, if its attempt is to be left out. Returns whether it
+    /// was left out.
     pub(in crate::lease) fn skip_attempt(&mut self, pause: Pause) -> bool {
-        let retry_at = self
-            .now
-            .saturating_add(self.jittered(self.spec.config().retry_delay()));
+        let retry_delay = self.jittered(self.spec.config().retry_delay());
+        let retry_at = self.now.saturating_add(retry_delay);
         let replies_at =
             retry_at.saturating_add(self.spec.operation_timeout().min(TIME_FOR_LAST_ATTEMPT));
         let Phase::Acquiring(acquiring) = &mut self.phase else {
             return false;
         };
+
+        // The last attempt is never left out, so that an acquire does not fail without trying.
         let attempts = acquiring.scheduled_attempts.saturating_add(1);
         let another_follows = match acquiring.patience {
             Patience::Attempts(allowed) => attempts < allowed,
@@ -73,6 +80,7 @@ impl LeaseMachine {
         if self.now >= acquiring.skip_until || !another_follows {
             return false;
         }
+
         acquiring.scheduled_attempts = attempts;
         acquiring.stage = Stage::Pausing(Pause { retry_at, ..pause });
         self.forget_hints();
@@ -80,7 +88,8 @@ impl LeaseMachine {
     }
 }
 
-/// Without this limit, a caller whose operation timeout is as long as its patience would leave out no attempt.
+/// Without this limit, a caller whose operation timeout is as long as its patience would leave out
+/// no attempt.
 const TIME_FOR_LAST_ATTEMPT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

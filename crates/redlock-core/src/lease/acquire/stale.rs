@@ -1,35 +1,31 @@
 //! Repeats an attempt that has failed because a connection had died while it was idle.
 
-use core::mem;
-
 use super::attempt_report::AttemptFailure;
 use crate::cause::CauseKind;
-use crate::error::Obstacle;
 use crate::lease::machine::LeaseMachine;
 use crate::lease::nodes::{NodeState, VoteState};
 use crate::lease::phase::{MIN_PAUSE, Phase};
 
 impl LeaseMachine {
-    /// Repeats the failed attempt with the same deadline, and with a new token because the old one may still arrive.
-    /// Returns `false` if it has failed for another reason, has no time left, or was repeated before.
+    /// Repeats the failed attempt with the same deadline, and with a new token because the old one
+    /// may still arrive. Returns `false` if it has failed for another reason, has no time left, or
+    /// was repeated before.
     pub(in crate::lease) fn repeat_if_stale(&mut self) -> bool {
         let is_stale = |node: &NodeState| match &node.vote {
             VoteState::Fault(fault) => fault.cause().kind() == CauseKind::Stale,
             _ => false,
         };
-        let may_help = self.nodes.iter().any(is_stale)
-            && self.round.deadline.saturating_since(self.now) >= MIN_PAUSE
-            && self
-                .round
-                .failure(&self.spec, &self.nodes, self.now)
-                .obstacle()
-                != Obstacle::Taken;
+        let has_time = self.round.deadline.saturating_since(self.now) >= MIN_PAUSE;
+        let may_help = has_time && self.nodes.iter().any(is_stale) && !self.is_taken();
+
         let Phase::Acquiring(acquiring) = &mut self.phase else {
             return false;
         };
-        if !may_help || mem::replace(&mut acquiring.was_stale, true) {
+        if !may_help || acquiring.was_stale {
             return false;
         }
+
+        acquiring.was_stale = true;
         acquiring.failure = AttemptFailure::NoQuorum;
         self.start_cleanup(false);
         self.send_acquires(Some(self.round.deadline));

@@ -1,8 +1,8 @@
 //! Handles an attempt that a quorum has granted with different fencing numbers.
 //!
-//! It is either repeated, or settled in a second step. That step takes the largest number of the quorum, and raises the
-//! counter of each node that gave less, provided that the node still has our key.
-//! `docs/internals/algorithm.md` has the proof.
+//! It is either repeated, or settled in a second step. That step takes the largest number of the
+//! quorum, and raises the counter of each node that gave less, provided that the node still has our
+//! key. `docs/internals/algorithm.md` has the proof.
 
 use super::proposer::LARGEST_PROPOSAL;
 use crate::cause::{Cause, CauseKind};
@@ -16,8 +16,9 @@ use crate::lease::phase::{MAX_REPETITIONS, Phase};
 use crate::time::Instant;
 use crate::token::FencingToken;
 
-/// The largest number to which a counter is raised. One node whose counter is close to the end must not take the others
-/// there. Counters that a wrong clock has left at the largest proposal are far below it.
+/// The largest number to which a counter is raised. One node whose counter is close to the end must
+/// not take the others there. Counters that a wrong clock has left at the largest proposal are far
+/// below it.
 const LARGEST_RAISE: u64 = LARGEST_PROPOSAL + LARGEST_PROPOSAL / 2;
 
 impl LeaseMachine {
@@ -36,13 +37,15 @@ impl LeaseMachine {
         }
     }
 
-    /// Whether different numbers are settled in a second step. A take-over cannot be repeated: its ticket is used up.
+    /// Whether different numbers are settled in a second step. A take-over cannot be repeated: its
+    /// ticket is used up.
     pub(in crate::lease) fn takes_second_step(&self) -> bool {
         self.spec.shares_counter() || self.is_taking_over()
     }
 
-    /// Returns when to stop waiting for a node that could still end a disagreement: after a third of the time, so that
-    /// a repetition has the rest. After half of the time, that node is the better chance.
+    /// Returns when to stop waiting for a node that could still end a disagreement: after a third
+    /// of the time, so that a repetition has the rest. After half of the time, that node is the
+    /// better chance.
     pub(in crate::lease) fn repetition_due(&self) -> Option<Instant> {
         self.proposer.proposal?;
         let Phase::Acquiring(acquiring) = &self.phase else {
@@ -57,7 +60,8 @@ impl LeaseMachine {
         (self.now <= started.saturating_add(time / 2)).then(|| started.saturating_add(time / 3))
     }
 
-    /// Returns the node at which the current attempt waits for the reply to this command of its second step.
+    /// Returns the node at which the current attempt waits for the reply to this command of its
+    /// second step.
     pub(in crate::lease) fn awaits_raise(&self, id: CommandId) -> Option<usize> {
         self.second_step()
             .filter(|step| self.round.live && step.ids.contains(&id.get()))?;
@@ -66,11 +70,15 @@ impl LeaseMachine {
             .position(|node| node.vote == VoteState::Pending(id))
     }
 
+    /// Takes in the reply to a raise of the counter. A yes is a vote for the chosen number.
     pub(in crate::lease) fn on_raise_reply(&mut self, index: usize, vote: Vote) {
-        let number = self.second_step().map(|step| step.number);
-        let (Some(number), Some(node)) = (number, self.nodes.get_mut(index)) else {
+        let Some(number) = self.second_step().map(|step| step.number) else {
             return;
         };
+        let Some(node) = self.nodes.get_mut(index) else {
+            return;
+        };
+
         node.vote = match vote {
             Vote::Yes(_) => VoteState::Fenced(number),
             Vote::No => VoteState::not_counted(
@@ -89,15 +97,14 @@ impl LeaseMachine {
             .filter(|step| step.attempt == self.attempt)
     }
 
-    /// Asks each node that gave less than the chosen number to raise its counter. Its vote is pending again.
+    /// Asks each node that gave less than the chosen number to raise its counter. Its vote is
+    /// pending again.
     fn raise_counters(&mut self) {
-        let Some(mut step) = self
-            .second_step()
-            .cloned()
-            .or_else(|| self.begin_second_step())
-        else {
+        let current_step = self.second_step().cloned();
+        let Some(mut step) = current_step.or_else(|| self.begin_second_step()) else {
             return;
         };
+
         let raise = Broadcast {
             deadline: self.round.deadline,
             kind: Kind::FencedAcquire,
@@ -111,15 +118,17 @@ impl LeaseMachine {
                 // An earlier holder may have got the chosen number from this node.
                 VoteState::not_counted("its fencing number is larger than the one that was chosen")
             } else if self.now < raise.deadline {
-                VoteState::Pending(self.outbox.push_commands(Broadcast {
+                let to_this_node = Broadcast {
                     next,
                     end: next.saturating_add(1),
                     ..raise
-                }))
+                };
+                VoteState::Pending(self.outbox.push_commands(to_this_node))
             } else {
                 VoteState::Fault(Fault::Unknown(Cause::new(CauseKind::Timeout)).into())
             };
         }
+
         step.ids.end = self.outbox.next_id();
         self.overrides.get_or_insert_default().second_step = Some(step);
     }
@@ -133,9 +142,11 @@ impl LeaseMachine {
                 .filter_map(|node| node.vote.number())
                 .filter(usable)
         };
-        let number = numbers()
-            .max()
-            .filter(|_| numbers().count() >= self.spec.quorum())?;
+        let number = numbers().max()?;
+        if numbers().count() < self.spec.quorum() {
+            return None;
+        }
+
         let first = self.outbox.next_id();
         Some(SecondStep {
             attempt: self.attempt,

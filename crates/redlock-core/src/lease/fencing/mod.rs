@@ -1,4 +1,5 @@
-//! Gives the driver what commands need besides their fields: above all the fencing numbers that they propose.
+//! Gives the driver what commands need besides their fields: above all the fencing numbers that
+//! they propose.
 
 mod disagreement;
 pub(super) mod proposer;
@@ -8,13 +9,14 @@ use crate::lease::LeaseMachine;
 use crate::time::Instant;
 
 impl LeaseMachine {
-    /// Tells the machine what the wall clock shows at `now`, in microseconds since 1970. Call it before each
-    /// [`acquire`](Self::acquire) of a lease with fencing.
+    /// Tells the machine what the wall clock shows at `now`, in microseconds since 1970. Call it
+    /// before each [`acquire`](Self::acquire) of a lease with fencing.
     ///
-    /// The first attempt proposes this number to the fencing counters, and later attempts add the time that has passed.
-    /// Clients whose clocks are similar so get the same number from all nodes, although the counters differ. The clock
-    /// may be wrong, or missing: then a majority more often gives different numbers and is asked again, but fencing
-    /// tokens stay unique and in order.
+    /// The first attempt proposes this number to the fencing counters, and later attempts add the
+    /// time that has passed. Clients whose clocks are similar so get the same number from all
+    /// nodes, although the counters differ. The clock may be wrong, or missing: then a majority
+    /// more often gives different numbers and is asked again, but fencing tokens stay unique and in
+    /// order.
     ///
     /// Has no effect on a lease without proposals: see [`extras`](Self::extras).
     pub fn set_wall_clock(&mut self, now: Instant, micros: u64) {
@@ -28,30 +30,31 @@ impl LeaseMachine {
     /// Returns what this command needs besides its fields.
     ///
     /// It proposes a number if it is an [`Intent::FencedAcquire`] on several nodes, or
-    /// [`ConfigBuilder::fencing_by_clock`](crate::ConfigBuilder::fencing_by_clock) is set. A command of an attempt that is
-    /// over proposes 0, which is the next number of the node: its reply cannot count any more. On one node an acquire of
-    /// several resources proposes 0 too.
+    /// [`ConfigBuilder::fencing_by_clock`](crate::ConfigBuilder::fencing_by_clock) is set. A
+    /// command of an attempt that is over proposes 0, which is the next number of the node: its
+    /// reply cannot count any more. On one node an acquire of several resources proposes 0 too.
     #[must_use]
     pub fn extras(&self, command: &Command) -> CommandExtras {
         let resources = self.spec.several().cloned();
         let proposal = match &command.intent {
-            Intent::FencedAcquire { token, .. } => {
-                let proposal = self
-                    .proposer
-                    .proposal
-                    .or_else(|| resources.as_ref().map(|_| 0));
-                proposal.map(|proposal| if *token == self.token() { proposal } else { 0 })
-            }
+            Intent::FencedAcquire { token, .. } => match self.proposer.proposal {
+                Some(proposal) if *token == self.token() => Some(proposal),
+                // The command belongs to an earlier attempt.
+                Some(_) => Some(0),
+                None if resources.is_some() => Some(0),
+                None => None,
+            },
             _ => None,
         };
+
         CommandExtras {
             proposal,
             resources,
         }
     }
 
-    /// Returns what the node must do in place of this command. Call it when the command is taken from the machine. For
-    /// our own crates, and not part of the API.
+    /// Returns what the node must do in place of this command. Call it when the command is taken
+    /// from the machine. For our own crates, and not part of the API.
     #[doc(hidden)]
     #[inline]
     #[must_use]

@@ -1,7 +1,7 @@
 //! Chooses the number that an attempt proposes to the fencing counters of the nodes.
 //!
-//! Any proposal is safe: a node gives a larger number than all before, whatever is proposed. A proposal that is larger
-//! than all counters makes the nodes give the same number.
+//! Any proposal is safe: a node gives a larger number than all before, whatever is proposed. A
+//! proposal that is larger than all counters makes the nodes give the same number.
 
 use core::time::Duration;
 
@@ -11,11 +11,13 @@ use crate::time::Instant;
 
 /// The largest number that is proposed: the clock of a day in the year 2112.
 ///
-/// The nodes refuse numbers from 2^53 on. A client with a wrong clock, or one node with a counter close to that end,
-/// must not raise the counters of all nodes so far. Larger counters still grow by one with each acquisition.
+/// The nodes refuse numbers from 2^53 on. A client with a wrong clock, or one node with a counter
+/// close to that end, must not raise the counters of all nodes so far. Larger counters still grow
+/// by one with each acquisition.
 pub(in crate::lease) const LARGEST_PROPOSAL: u64 = 1 << 52;
 
-/// The proposals of one machine. Without proposals it stays as it is, so that equal machines stay equal.
+/// The proposals of one machine. Without proposals it stays as it is, so that equal machines stay
+/// equal.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::lease) struct Proposer {
     /// When the wall clock was read, and what it showed.
@@ -35,21 +37,29 @@ impl Proposer {
         }
     }
 
-    /// Chooses the proposal of a new attempt.
+    /// Chooses the proposal of a new attempt: the wall clock in microseconds, or one more than any
+    /// node has given, whichever is larger. A number that is too large to propose is left out.
     pub(in crate::lease) fn begin_attempt(&mut self, now: Instant) {
-        if let Some(proposal) = &mut self.proposal {
-            let clock = self.wall_clock.map_or(0, |(read_at, reading)| {
+        let Some(proposal) = &mut self.proposal else {
+            return;
+        };
+
+        let by_clock = match self.wall_clock {
+            Some((read_at, reading)) => {
                 reading.saturating_add(micros(now.saturating_since(read_at)))
-            });
-            let usable = |number: u64| {
-                if number <= LARGEST_PROPOSAL {
-                    number
-                } else {
-                    0
-                }
-            };
-            *proposal = usable(clock).max(usable(self.largest.saturating_add(1)));
-        }
+            }
+            None => 0,
+        };
+        let by_counters = self.largest.saturating_add(1);
+
+        let usable = |number: u64| {
+            if number <= LARGEST_PROPOSAL {
+                number
+            } else {
+                0
+            }
+        };
+        *proposal = usable(by_clock).max(usable(by_counters));
     }
 
     /// Takes in the number that a node has given, in the current attempt or an earlier one.

@@ -6,8 +6,8 @@ use crate::command::Vote;
 use crate::config::Ttl;
 use crate::id::{CommandId, NodeId};
 
-/// How many extensions may be without a reply at one node. One more, and the machine stops waiting for the oldest:
-/// from then on it counts as one that the node may execute at any time.
+/// How many extensions may be without a reply at one node. One more, and the machine stops waiting
+/// for the oldest: from then on it counts as one that the node may execute at any time.
 pub(crate) const MAX_PENDING: usize = 4;
 
 /// The extensions without a reply, in the order in which they were sent.
@@ -21,9 +21,9 @@ pub(crate) struct Extensions {
 pub(crate) struct Extension {
     id: CommandId,
     pub(crate) ttl: Ttl,
-    /// The time that a yes guarantees. The node may execute a shorter extension after this one if both were without
-    /// a reply at the same time, so this is at most the ttl of the shorter one. Its reply changes nothing: it does
-    /// not show which of the two was executed first.
+    /// The time that a yes guarantees. The node may execute a shorter extension after this one if
+    /// both were without a reply at the same time, so this is at most the ttl of the shorter one.
+    /// Its reply changes nothing: it does not show which of the two was executed first.
     pub(crate) guaranteed_ttl: Ttl,
     pub(crate) node: NodeId,
     /// An extension that was sent later to this node has already been answered with yes.
@@ -54,13 +54,16 @@ impl Extensions {
         Some(self.pending.remove(oldest).ttl)
     }
 
-    /// Adds an extension that was sent. `uncertain` is the shortest ttl that the node may set at any time.
+    /// Adds an extension that was sent. `uncertain` is the shortest ttl that the node may set at
+    /// any time.
     pub(crate) fn add(&mut self, node: NodeId, id: CommandId, ttl: Ttl, uncertain: Option<Ttl>) {
+        // The node may execute its pending extensions in any order, so only the shortest is sure.
         let guaranteed_ttl = self
             .at(node)
             .map(|extension| extension.ttl)
             .chain(uncertain)
             .fold(ttl, Ttl::min);
+
         self.pending.push(Extension {
             id,
             ttl,
@@ -75,7 +78,8 @@ impl Extensions {
         self.pending.iter().position(|extension| extension.id == id)
     }
 
-    /// Removes the extension at `position`, which was answered with `vote`. Returns `None` if there is none.
+    /// Removes the extension at `position`, which was answered with `vote`. Returns `None` if there
+    /// is none.
     pub(crate) fn on_reply(&mut self, position: usize, vote: &Vote) -> Option<Extension> {
         let (earlier, rest) = self.pending.split_at_mut_checked(position)?;
         let node = rest.first()?.node;

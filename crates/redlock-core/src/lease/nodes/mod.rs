@@ -1,4 +1,5 @@
-//! Keeps what the machine knows of each node: the reply in the current round, and whether our key is there.
+//! Keeps what the machine knows of each node: the reply in the current round, and whether our key
+//! is there.
 
 mod extensions;
 mod key_state;

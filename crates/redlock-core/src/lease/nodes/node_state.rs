@@ -14,20 +14,22 @@ use crate::id::{CommandId, NodeId};
 pub(crate) struct NodeState {
     /// The reply in the current round, whatever the round is for.
     pub(crate) vote: VoteState,
-    /// The acquire or repair that has no reply yet, or [`NO_COMMAND`]. A repair is sent only after the acquire was
-    /// answered, so there is at most one.
+    /// The acquire or repair that has no reply yet, or [`NO_COMMAND`]. A repair is sent only after
+    /// the acquire was answered, so there is at most one.
     pending_id: CommandId,
-    /// The shortest ttl among the extensions that will get no reply. The node may execute them at any time.
+    /// The shortest ttl among the extensions that will get no reply. The node may execute them at
+    /// any time.
     shortest_uncertain_ttl: Option<Ttl>,
     key: KeyState,
     /// `pending_id` is a repair.
     repairing: bool,
-    /// The node has reported our key missing. A late yes to the acquire does not change this, because it is unknown
-    /// which of the two was executed first.
+    /// The node has reported our key missing. A late yes to the acquire does not change this,
+    /// because it is unknown which of the two was executed first.
     reported_missing: bool,
     /// The key may have gone at this node since the attempt failed.
     pub(crate) hinted: bool,
-    /// During a release: what the node held of ours when the delete was sent. [`ReleaseView::NONE`] otherwise.
+    /// During a release: what the node held of ours when the delete was sent. [`ReleaseView::NONE`]
+    /// otherwise.
     pub(crate) release_view: ReleaseView,
 }
 
@@ -45,7 +47,8 @@ impl NodeState {
         }
     }
 
-    /// Resets what is known of our key, for a new attempt with a new token. Keeps the vote and the release view.
+    /// Resets what is known of our key, for a new attempt with a new token. Keeps the vote and the
+    /// release view.
     pub(crate) fn clear(&mut self) {
         self.pending_id = NO_COMMAND;
         self.shortest_uncertain_ttl = None;
@@ -66,7 +69,8 @@ impl NodeState {
         self.key
     }
 
-    /// Whether the node may hold our key: it granted the key or this is unknown, and it has not reported it missing.
+    /// Whether the node may hold our key: it granted the key or this is unknown, and it has not
+    /// reported it missing.
     pub(crate) fn may_hold(&self) -> bool {
         self.key != KeyState::Absent && !self.reported_missing
     }
@@ -106,7 +110,8 @@ impl NodeState {
         self.key = KeyState::Requested;
     }
 
-    /// Records that a repair was sent. The node counts as a holder again when an extension finds the key.
+    /// Records that a repair was sent. The node counts as a holder again when an extension finds
+    /// the key.
     pub(crate) fn on_repair_sent(&mut self, id: CommandId) {
         self.reported_missing = true;
         self.repairing = true;
@@ -145,8 +150,8 @@ impl NodeState {
 
     /// Takes in the reply to an extension.
     ///
-    /// If the node reports the key missing after it said yes to a later extension, the key may be there all the
-    /// same: the missing report may be from before the acquire was executed.
+    /// If the node reports the key missing after it said yes to a later extension, the key may be
+    /// there all the same: the missing report may be from before the acquire was executed.
     pub(crate) fn on_extension_reply(&mut self, extension: &Extension, vote: &Vote) {
         match vote {
             // The key is there, so this also answers an acquire that has no reply yet.
@@ -267,7 +272,8 @@ mod tests {
 
     #[test]
     fn missing_report_is_ignored_after_a_yes_to_a_later_extension() {
-        let (earlier, later) = (2, 3);
+        let earlier = 2;
+        let later = 3;
         for out_of_order in [false, true] {
             let mut node = Node::with_acquire_sent();
             node.extend(earlier, ttl(9));

@@ -16,7 +16,8 @@ pub(crate) struct ReleaseView {
 pub(crate) enum KeyBefore {
     /// It never had our key.
     Absent,
-    /// It had reported our key missing, so it does not count as a holder. It may have got the key since.
+    /// It had reported our key missing, so it does not count as a holder. It may have got the key
+    /// since.
     Missing,
     /// Not known.
     Unknown,
@@ -40,7 +41,8 @@ impl ReleaseView {
     /// Whether our token is gone from the node for good. `deleted` is the reply to the delete.
     pub(crate) fn is_free(self, deleted: &VoteState) -> bool {
         match deleted {
-            // The delete found the token, and an acquire stores it only once. A repair may store it again.
+            // The delete found the token, and an acquire stores it only once. A repair may store it
+            // again.
             VoteState::Yes(_) | VoteState::Fenced(_) => self.pending != PendingWrite::Repair,
             VoteState::No => self.pending == PendingWrite::Nothing,
             VoteState::Pending(_) | VoteState::Fault(_) => self == Self::NONE,
@@ -58,7 +60,8 @@ impl ReleaseView {
         match vote {
             Vote::Yes(_) => {
                 self.pending = PendingWrite::Nothing;
-                // Counts as granted before the delete. If the delete does not find the key, the node lost it.
+                // Counts as granted before the delete. If the delete does not find the key, the
+                // node lost it.
                 if self.before == KeyBefore::Unknown {
                     self.before = KeyBefore::Granted;
                 }

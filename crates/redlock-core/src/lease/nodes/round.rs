@@ -14,8 +14,8 @@ use crate::token::FencingToken;
 
 /// The current round, or the last one.
 ///
-/// Only one round can be undecided at a time, so the machine keeps a single value. The replies are in each node's
-/// [`NodeState`].
+/// Only one round can be undecided at a time, so the machine keeps a single value. The replies are
+/// in each node's [`NodeState`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Round {
     pub(crate) operation: Operation,
@@ -82,7 +82,8 @@ impl Round {
         };
     }
 
-    /// Decides as soon as the outcome is certain. After the deadline, missing replies no longer count.
+    /// Decides as soon as the outcome is certain. After the deadline, missing replies no longer
+    /// count.
     pub(crate) fn verdict(&self, nodes: &[NodeState], now: Instant) -> Verdict {
         let required = quorum(nodes.len());
         let Tally { yes, pending } = Tally::of(nodes);
@@ -94,6 +95,8 @@ impl Round {
                 Verdict::Pending
             };
         }
+
+        // With fencing, the nodes of the quorum must also have given the same number.
         let agreeing = common_number(nodes).map_or(yes, |(_, agreeing)| agreeing);
         if agreeing >= required {
             Verdict::Won
@@ -104,8 +107,8 @@ impl Round {
         }
     }
 
-    /// Reports the reply of each node. A node without one was silent if the deadline has passed; otherwise its reply
-    /// was not needed.
+    /// Reports the reply of each node. A node without one was silent if the deadline has passed;
+    /// otherwise its reply was not needed.
     pub(crate) fn report(
         &self,
         spec: &LeaseSpec,
@@ -128,6 +131,7 @@ impl Round {
                 outcome: outcome(&node.vote),
             })
             .collect();
+
         QuorumError {
             operation: self.operation,
             succeeded,
@@ -147,7 +151,8 @@ impl Round {
     }
 }
 
-/// Returns the fencing number that most nodes gave, and how many of them gave it. `None` without fencing.
+/// Returns the fencing number that most nodes gave, and how many of them gave it. `None` without
+/// fencing.
 pub(crate) fn common_number(nodes: &[NodeState]) -> Option<(FencingToken, usize)> {
     let numbers = || nodes.iter().filter_map(|node| node.vote.number());
     let count = |number: FencingToken| numbers().filter(|other| *other == number).count();
@@ -235,8 +240,8 @@ mod tests {
         }
     }
 
-    /// Compares every possible set of replies with all that may still follow. A reply is a number from 1 to 3, a
-    /// refusal or missing.
+    /// Compares every possible set of replies with all that may still follow. A reply is a number
+    /// from 1 to 3, a refusal or missing.
     #[test]
     fn fenced_round_is_won_by_a_majority_with_one_number() {
         for nodes in [1_u32, 3, 5] {
@@ -244,7 +249,8 @@ mod tests {
             for code in 0..5_u32.pow(nodes) {
                 let replies: Vec<u32> = (0..nodes).map(|node| code / 5_u32.pow(node) % 5).collect();
                 let count = |reply: u32| replies.iter().filter(|other| **other == reply).count();
-                let (refused, missing) = (count(4), count(0));
+                let refused = count(4);
+                let missing = count(0);
                 let most = (1..4).map(count).max().unwrap_or_default();
                 let yes = nodes as usize - refused - missing;
                 let expected = match () {

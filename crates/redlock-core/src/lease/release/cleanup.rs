@@ -1,6 +1,7 @@
 //! Logs the deletes of keys that a failed attempt or a lease may have left behind.
 //!
-//! The log has one entry for each node and attempt. An entry stays until no reply can make another delete necessary.
+//! The log has one entry for each node and attempt. An entry stays until no reply can make another
+//! delete necessary.
 
 use alloc::collections::VecDeque;
 
@@ -9,10 +10,12 @@ use crate::id::{CommandId, NodeId};
 use crate::lease::nodes::{NO_COMMAND, PendingWrite};
 use crate::time::Instant;
 
-/// How many attempts the log keeps for each node. One more, and the oldest entry of that node is dropped.
+/// How many attempts the log keeps for each node. One more, and the oldest entry of that node is
+/// dropped.
 const MAX_PER_NODE: usize = 8;
 
-/// The attempts whose keys are being deleted, oldest first. So the entries to be forgotten next come first.
+/// The attempts whose keys are being deleted, oldest first. So the entries to be forgotten next
+/// come first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(in crate::lease) struct CleanupLog {
     entries: VecDeque<CleanupEntry>,
@@ -95,20 +98,22 @@ impl CleanupLog {
         self.entries.is_empty()
     }
 
-    /// Adds an entry, which must not be forgotten sooner than those before it. Returns whether the node had too many,
-    /// so that its oldest entry was dropped.
+    /// Adds an entry, which must not be forgotten sooner than those before it. Returns whether the
+    /// node had too many, so that its oldest entry was dropped.
     pub(in crate::lease) fn add(&mut self, entry: CleanupEntry) -> bool {
         debug_assert!(
             self.entries
                 .back()
                 .is_none_or(|last| last.forget_at <= entry.forget_at)
         );
+
         let same_node = |other: &CleanupEntry| other.node == entry.node;
         let full = self.entries.len() >= MAX_PER_NODE
             && self.entries.iter().filter(|other| same_node(other)).count() >= MAX_PER_NODE;
         if full && let Some(oldest) = self.entries.iter().position(same_node) {
             self.entries.remove(oldest);
         }
+
         self.entries.push_back(entry);
         full
     }
@@ -129,8 +134,8 @@ impl CleanupLog {
         }
     }
 
-    /// Takes in the reply to `id`. Returns `None` if there is no entry at `position`. If a second delete is necessary,
-    /// `resend` sends it and returns its id.
+    /// Takes in the reply to `id`. Returns `None` if there is no entry at `position`. If a second
+    /// delete is necessary, `resend` sends it and returns its id.
     pub(in crate::lease) fn on_reply(
         &mut self,
         position: usize,
@@ -140,41 +145,43 @@ impl CleanupLog {
     ) -> Option<CleanupReply> {
         let command = self.command(position, id);
         let entry = self.entries.get_mut(position)?;
-        let resent = entry.delete == DeleteState::Resent;
-        let mut done = false;
-        if command != AnsweredCommand::Delete {
-            entry.acquire_id = NO_COMMAND;
-            entry.acquire = match vote {
-                Vote::Yes(_) | Vote::Fault(Fault::Unknown(_)) => AcquireState::MayBeLate,
-                Vote::No | Vote::Fault(Fault::NotExecuted(_)) => AcquireState::Settled,
-            };
-        } else {
-            // The delete found the key, and an acquire stores it only once. A repair may store it again.
-            let may_return = entry.repair && entry.acquire != AcquireState::Settled;
-            done = matches!(vote, Vote::Yes(_)) && !may_return;
-            entry.delete_id = NO_COMMAND;
-            entry.delete = DeleteState::MayHaveMissed;
+        let was_resent = entry.delete == DeleteState::Resent;
+
+        let mut is_gone_for_good = false;
+        match command {
+            AnsweredCommand::Acquire | AnsweredCommand::Repair => {
+                entry.acquire_id = NO_COMMAND;
+                entry.acquire = match vote {
+                    Vote::Yes(_) | Vote::Fault(Fault::Unknown(_)) => AcquireState::MayBeLate,
+                    Vote::No | Vote::Fault(Fault::NotExecuted(_)) => AcquireState::Settled,
+                };
+            }
+            AnsweredCommand::Delete => {
+                // An acquire stores the key only once. A repair may store it again.
+                let may_return = entry.repair && entry.acquire != AcquireState::Settled;
+                is_gone_for_good = matches!(vote, Vote::Yes(_)) && !may_return;
+                entry.delete_id = NO_COMMAND;
+                entry.delete = DeleteState::MayHaveMissed;
+            }
         }
+
         let mut reply = CleanupReply {
             node: entry.node,
             attempt: entry.attempt,
             command,
             second_delete: None,
         };
-        match (entry.delete, entry.acquire) {
-            (DeleteState::MayHaveMissed, AcquireState::MayBeLate) if !resent && !done => {
-                let id = resend(entry.node, entry.attempt);
-                entry.delete_id = id;
-                entry.delete = DeleteState::Resent;
-                reply.second_delete = Some(id);
-            }
-            (DeleteState::MayHaveMissed, AcquireState::MayBeLate | AcquireState::Settled) => {
-                done = true
-            }
-            (DeleteState::MayHaveMissed, AcquireState::Pending)
-            | (DeleteState::Pending | DeleteState::Resent, _) => {}
-        }
-        if done {
+        let has_both_replies =
+            entry.delete == DeleteState::MayHaveMissed && entry.acquire != AcquireState::Pending;
+        let may_be_left = entry.acquire == AcquireState::MayBeLate && !is_gone_for_good;
+
+        if has_both_replies && may_be_left && !was_resent {
+            // The acquire may have been executed after the first delete.
+            let id = resend(entry.node, entry.attempt);
+            entry.delete_id = id;
+            entry.delete = DeleteState::Resent;
+            reply.second_delete = Some(id);
+        } else if has_both_replies || is_gone_for_good {
             self.entries.remove(position);
         }
         Some(reply)

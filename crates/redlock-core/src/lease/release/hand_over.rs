@@ -1,7 +1,7 @@
 //! Passes a lease to another machine without freeing the resource.
 //!
-//! The receiver replaces the token of the giver by its own. If both used one token, a late renewal of the giver could
-//! shorten the lease of the receiver.
+//! The receiver replaces the token of the giver by its own. If both used one token, a late renewal
+//! of the giver could shorten the lease of the receiver.
 
 use core::time::Duration;
 
@@ -19,7 +19,8 @@ use crate::time::Instant;
 /// Requests for our own crates, which are not part of the API.
 #[doc(hidden)]
 impl LeaseMachine {
-    /// Does what [`extend`](Self::extend) does, but succeeds only if a quorum guarantees the whole span.
+    /// Does what [`extend`](Self::extend) does, but succeeds only if a quorum guarantees the whole
+    /// span.
     ///
     /// # Errors
     /// As for `extend`, and [`Error::Config`] for a lease that cannot be handed over.
@@ -32,11 +33,12 @@ impl LeaseMachine {
         Ok(())
     }
 
-    /// Ends the lease without deleting its key, and without an event. Call it once the lease is prepared, and when the
-    /// caller is certain to get the ticket.
+    /// Ends the lease without deleting its key, and without an event. Call it once the lease is
+    /// prepared, and when the caller is certain to get the ticket.
     ///
     /// # Errors
-    /// [`Error::LockLost`] and [`Error::NotHeld`], and [`Error::Config`] for a lease that cannot be handed over.
+    /// [`Error::LockLost`] and [`Error::NotHeld`], and [`Error::Config`] for a lease that cannot be
+    /// handed over.
     pub fn hand_over(&mut self, now: Instant) -> Result<Ticket, Error> {
         self.check_transferable("hand_over")?;
         self.input(now, |machine| match machine.phase {
@@ -52,8 +54,8 @@ impl LeaseMachine {
         })
     }
 
-    /// Does what [`acquire`](Self::acquire) does with one attempt, at the nodes that have the token of the ticket. The
-    /// driver must heed `override_of`, or an old ticket becomes a new lease.
+    /// Does what [`acquire`](Self::acquire) does with one attempt, at the nodes that have the token
+    /// of the ticket. The driver must heed `override_of`, or an old ticket becomes a new lease.
     ///
     /// # Errors
     /// [`Error::AlreadyHeld`], and [`Error::Config`] for a lease that cannot be taken over.
@@ -90,18 +92,20 @@ impl LeaseMachine {
         }
     }
 
-    /// Whether the current round prepares a hand-over. A ticket cannot tell that it got less time than requested.
+    /// Whether the current round prepares a hand-over. A ticket cannot tell that it got less time
+    /// than requested.
     pub(in crate::lease) fn needs_whole_ttl(&self) -> bool {
         matches!(&self.phase, Phase::Held(held) if held.prepares_hand_over)
             && self.round.operation == Operation::Extend
     }
 
-    /// Forgets the keys. Extensions without a reply are awaited as deletes are: the driver cancels the commands of a
-    /// machine that is settled, and the slower nodes would not keep the ticket.
+    /// Forgets the keys. Extensions without a reply are awaited as deletes are: the driver cancels
+    /// the commands of a machine that is settled, and the slower nodes would not keep the ticket.
     fn leave_keys(&mut self) {
         let forget_at = self
             .operation_deadline()
             .saturating_add(self.spec.longest_life());
+
         for (node, number) in self.nodes.iter_mut().zip(0_u8..) {
             if let VoteState::Pending(extension) = node.vote {
                 let entry = CleanupEntry {
@@ -114,7 +118,8 @@ impl LeaseMachine {
                     repair: false,
                     delete: DeleteState::Pending,
                 };
-                self.stats.0.forgotten_cleanups += u64::from(self.cleanup.add(entry));
+                let dropped_oldest = self.cleanup.add(entry);
+                self.stats.0.forgotten_cleanups += u64::from(dropped_oldest);
             }
             node.clear();
         }

@@ -9,11 +9,12 @@ use crate::lease::nodes::{KeyState, NodeState, PendingWrite};
 
 impl LeaseMachine {
     /// Returns `Some` if this command is a release before the end of
-    /// [`hold_at_least`](crate::ConfigBuilder::hold_at_least). Call it when the command is taken from the machine.
+    /// [`hold_at_least`](crate::ConfigBuilder::hold_at_least). Call it when the command is taken
+    /// from the machine.
     ///
     /// The intent of such a command is [`Intent::CompareAndPexpire`]. Send it with
-    /// [`script::DELAYED_RELEASE`](crate::script::DELAYED_RELEASE). If it is sent as an extension, a renewal that
-    /// arrives after it replaces the rest of the span by its own ttl.
+    /// [`script::DELAYED_RELEASE`](crate::script::DELAYED_RELEASE). If it is sent as an extension,
+    /// a renewal that arrives after it replaces the rest of the span by its own ttl.
     #[must_use]
     pub fn delayed_release(&self, command: &Command) -> Option<DelayedRelease> {
         let end = self.early_end.as_deref()?;
@@ -24,35 +25,45 @@ impl LeaseMachine {
             .then_some(end.release)
     }
 
-    /// Ends [`hold_at_least`](crate::ConfigBuilder::hold_at_least), so that the keys are deleted with the lease. This is
-    /// for a lease that its caller has not used.
+    /// Ends [`hold_at_least`](crate::ConfigBuilder::hold_at_least), so that the keys are deleted
+    /// with the lease. This is for a lease that its caller has not used.
     pub const fn cancel_hold_at_least(&mut self) {
         self.keep_until = None;
     }
 
     /// Records that the lease ends, if its span lasts longer. The release must be the next command.
     pub(in crate::lease) fn record_early_end(&mut self) {
-        if let Some(until) = self.keep_until.take().filter(|until| self.now < *until) {
-            let release = DelayedRelease::new(self.token().replacement(), until);
-            let holds = |node: &NodeState| {
-                node.key() == KeyState::Granted
-                    && node.may_hold()
-                    && node.pending_write() == PendingWrite::Nothing
-            };
-            // Other nodes than the holders may get a second release. If it finds its work done, it writes nothing
-            // that replicas could confirm.
-            let valid_until = self
-                .valid_until()
-                .filter(|_| self.spec.config().replicas() == 0);
-            let end = EarlyEnd {
-                attempt: self.attempt,
-                first_id: self.outbox.next_id(),
-                release,
-                valid_until: valid_until.unwrap_or(self.now),
-                holders: self.nodes.iter().map(holds).collect(),
-            };
-            self.early_end = Some(Box::new(end));
+        let Some(until) = self.keep_until.take() else {
+            return;
+        };
+        if self.now >= until {
+            return;
         }
+
+        let release = DelayedRelease::new(self.token().replacement(), until);
+        let holds = |node: &NodeState| {
+            node.key() == KeyState::Granted
+                && node.may_hold()
+                && node.pending_write() == PendingWrite::Nothing
+        };
+
+        // Other nodes than the holders may get a second release. If it finds its work done, it
+        // writes nothing that replicas could confirm.
+        let needs_replicas = self.spec.config().replicas() > 0;
+        let valid_until = if needs_replicas {
+            None
+        } else {
+            self.valid_until()
+        };
+
+        let end = EarlyEnd {
+            attempt: self.attempt,
+            first_id: self.outbox.next_id(),
+            release,
+            valid_until: valid_until.unwrap_or(self.now),
+            holders: self.nodes.iter().map(holds).collect(),
+        };
+        self.early_end = Some(Box::new(end));
     }
 }
 
@@ -72,7 +83,8 @@ mod tests {
 
     #[test]
     fn only_the_release_among_queued_commands_is_delayed() {
-        let (now, span) = (Instant::EPOCH, Duration::from_secs(60));
+        let now = Instant::EPOCH;
+        let span = Duration::from_secs(60);
         let config = Config::builder().hold_at_least(span).build().unwrap();
         let spec = LeaseSpec::new("lock", ["node".into()], config).unwrap();
         let mut machine = LeaseMachine::new(spec, Token::from_bytes([7; Token::LEN]), 1);

@@ -21,22 +21,24 @@ impl LeaseMachine {
     /// Releases the lease. It is not held from this call on. Ends with [`Event::Released`] or
     /// [`Event::ReleaseFailed`].
     ///
-    /// Sends one compare-and-delete to every node and does not repeat it as an acquire is repeated. The event comes as
-    /// soon as the outcome is certain; the machine cleans up the other nodes afterwards.
+    /// Sends one compare-and-delete to every node and does not repeat it as an acquire is repeated.
+    /// The event comes as soon as the outcome is certain; the machine cleans up the other nodes
+    /// afterwards.
     ///
-    /// - [`ReleaseOutcome::Released`]: a quorum is free of our token for good, and no node that had granted the key
-    ///   has lost it; or a quorum deleted the key. If the acquire has no reply yet, "not there" does not make a node
-    ///   free: the acquire may still be executed.
-    /// - [`ReleaseOutcome::AlreadyExpired`]: fewer nodes than a quorum can have held our token until now. Comes at
-    ///   once if the lease was lost before.
-    /// - [`Event::ReleaseFailed`]: too few nodes are known to be free by the operation timeout, or too few can still
-    ///   become so.
+    /// - [`ReleaseOutcome::Released`]: a quorum is free of our token for good, and no node that had
+    ///   granted the key has lost it; or a quorum deleted the key. If the acquire has no reply yet,
+    ///   "not there" does not make a node free: the acquire may still be executed.
+    /// - [`ReleaseOutcome::AlreadyExpired`]: fewer nodes than a quorum can have held our token
+    ///   until now. Comes at once if the lease was lost before.
+    /// - [`Event::ReleaseFailed`]: too few nodes are known to be free by the operation timeout, or
+    ///   too few can still become so.
     ///
     /// "Not there" from a node that never granted the key does not count as a loss.
     ///
-    /// Before the end of [`hold_at_least`](crate::ConfigBuilder::hold_at_least), the keys get the remaining time as
-    /// their ttl instead of being deleted. See [`delayed_release`](Self::delayed_release). Then
-    /// [`ReleaseOutcome::Released`] needs a yes from a quorum: a node without our key keeps nothing locked.
+    /// Before the end of [`hold_at_least`](crate::ConfigBuilder::hold_at_least), the keys get the
+    /// remaining time as their ttl instead of being deleted. See
+    /// [`delayed_release`](Self::delayed_release). Then [`ReleaseOutcome::Released`] needs a yes
+    /// from a quorum: a node without our key keeps nothing locked.
     ///
     /// # Errors
     /// [`NotHeld`] when there is no lease to release.
@@ -44,10 +46,10 @@ impl LeaseMachine {
         self.input(now, |machine| match machine.phase {
             Phase::Held(_) => {
                 machine.end_extension(ExtendError::NotHeld(NotHeld));
-                machine
-                    .nodes
-                    .iter_mut()
-                    .for_each(|node| node.release_view = ReleaseView::from(&*node));
+                for node in &mut machine.nodes {
+                    node.release_view = ReleaseView::from(&*node);
+                }
+
                 machine.round.begin(
                     Operation::Release,
                     machine.now,
@@ -68,14 +70,18 @@ impl LeaseMachine {
 }
 
 impl LeaseMachine {
-    /// Sends a delete of the current token to every node, also to those that refused or were silent: a command whose
-    /// reply was lost may have been executed. With `count_replies`, the replies are votes in the current round.
+    /// Sends a delete of the current token to every node, also to those that refused or were
+    /// silent: a command whose reply was lost may have been executed. With `count_replies`, the
+    /// replies are votes in the current round.
     pub(super) fn start_cleanup(&mut self, count_replies: bool) {
         self.record_early_end();
         let broadcast = delay(self.broadcast(), self.early_end.as_deref(), self.now);
-        // By then a key that was set before the deadline has expired, on any clock within the drift.
+        // By then a key that was set before the deadline has expired, on any clock within the
+        // drift.
         let forget_at = broadcast.deadline.saturating_add(self.spec.longest_life());
         let first = self.outbox.push_commands(broadcast);
+
+        // The log waits for the replies, and deletes again where an acquire may have come late.
         for (node, number) in self.nodes.iter_mut().zip(0_u8..) {
             let delete = first.after(number);
             let entry = CleanupEntry {
@@ -88,9 +94,11 @@ impl LeaseMachine {
                 repair: node.pending_write() == PendingWrite::Repair,
                 delete: DeleteState::Pending,
             };
-            if self.cleanup.add(entry) {
+            let dropped_oldest = self.cleanup.add(entry);
+            if dropped_oldest {
                 self.stats.0.forgotten_cleanups += 1;
             }
+
             node.clear();
             if count_replies {
                 node.vote = VoteState::Pending(delete);
@@ -99,7 +107,8 @@ impl LeaseMachine {
         self.extensions.clear();
     }
 
-    /// Takes in a reply that the log entry at `position` waits for, and passes it on if it concerns this lease.
+    /// Takes in a reply that the log entry at `position` waits for, and passes it on if it concerns
+    /// this lease.
     pub(super) fn on_cleanup_reply(
         &mut self,
         position: usize,
@@ -112,21 +121,21 @@ impl LeaseMachine {
             AnsweredCommand::Delete => interpret_kind(Kind::CompareAndDelete, reply),
         };
         self.proposer.observe(&vote);
-        let answered = self.cleanup.on_reply(position, id, &vote, |node, attempt| {
-            let deadline = self.now.saturating_add(self.spec.operation_timeout());
-            let (kind, ttl) = (Kind::CompareAndDelete, self.spec.config().ttl());
-            let (next, end) = (node.number(), node.number().saturating_add(1));
+
+        let resend_delete = |node: NodeId, attempt| {
             let delete = Broadcast {
-                deadline,
-                ttl,
+                deadline: self.now.saturating_add(self.spec.operation_timeout()),
+                ttl: self.spec.config().ttl(),
                 attempt,
-                kind,
-                next,
-                end,
+                kind: Kind::CompareAndDelete,
+                next: node.number(),
+                end: node.number().saturating_add(1),
             };
-            self.outbox
-                .push_commands(delay(delete, self.early_end.as_deref(), self.now))
-        });
+            let delete = delay(delete, self.early_end.as_deref(), self.now);
+            self.outbox.push_commands(delete)
+        };
+        let answered = self.cleanup.on_reply(position, id, &vote, resend_delete);
+
         match (answered, &self.phase) {
             // Late replies to earlier attempts say nothing about this lease.
             (Some(answered), Phase::Releasing) if answered.attempt == self.attempt => {
@@ -151,28 +160,32 @@ impl LeaseMachine {
                     node.set_vote(id, VoteState::new(vote, self.spec.config().ttl()));
                 }
             }
+
             if let Some(delete) = reply.second_delete {
                 node.vote = VoteState::Pending(delete);
             }
         }
+
         self.decide_release();
     }
 
+    /// Ends the release if its outcome is certain. [`release`](Self::release) lists the rules.
     pub(super) fn decide_release(&mut self) {
         if !matches!(self.phase, Phase::Releasing) {
             return;
         }
+
         let in_time = self.now < self.round.deadline;
         let mut tally = ReleaseTally::of(&self.nodes, in_time);
-        if let Some(end) = self
-            .early_end
-            .as_deref()
-            .filter(|end| end.attempt == self.attempt)
+        if let Some(end) = self.early_end.as_deref()
+            && end.attempt == self.attempt
         {
             tally.count_only_confirmed(&self.nodes, in_time, end, self.now);
         }
+
         let required = self.spec.quorum();
-        // If one node has lost the key, others may have too. Wait for their replies unless a quorum deleted the key.
+        // If one node has lost the key, others may have too. Wait for their replies unless a quorum
+        // deleted the key.
         let no_loss_expected = !tally.lost_some || tally.deleted >= required || tally.pending == 0;
         let event = if tally.possible_holders < required {
             Event::Released(ReleaseOutcome::AlreadyExpired)
@@ -215,7 +228,8 @@ impl From<&NodeState> for ReleaseView {
 struct ReleaseTally {
     /// Nodes that deleted our key.
     deleted: usize,
-    /// Nodes that are free of our token for good. In a delayed release: nodes that keep the resource locked.
+    /// Nodes that are free of our token for good. In a delayed release: nodes that keep the
+    /// resource locked.
     done: usize,
     /// Nodes that may have held our key until the release.
     possible_holders: usize,
@@ -226,6 +240,7 @@ struct ReleaseTally {
 }
 
 impl ReleaseTally {
+    /// Counts the replies so far. A node is pending only `in_time`: before the round's deadline.
     fn of(nodes: &[NodeState], in_time: bool) -> Self {
         let mut tally = Self {
             deleted: 0,
@@ -234,13 +249,16 @@ impl ReleaseTally {
             pending: 0,
             lost_some: false,
         };
+
         for NodeState {
             vote, release_view, ..
         } in nodes
         {
-            let (free, missing) = (release_view.is_free(vote), matches!(vote, VoteState::No));
+            let free = release_view.is_free(vote);
+            let missing = matches!(vote, VoteState::No);
             let before = release_view.before();
             let may_have_held = matches!(before, KeyBefore::Unknown | KeyBefore::Granted);
+
             tally.deleted += usize::from(vote.is_yes());
             tally.done += usize::from(free);
             tally.possible_holders += usize::from(may_have_held && !missing);
@@ -258,18 +276,18 @@ impl ReleaseTally {
         end: &EarlyEnd,
         now: Instant,
     ) {
-        (self.done, self.pending) = (0, 0);
-        for (
-            index,
-            NodeState {
-                vote, release_view, ..
-            },
-        ) in nodes.iter().enumerate()
-        {
+        self.done = 0;
+        self.pending = 0;
+
+        for (index, node) in nodes.iter().enumerate() {
+            let vote = &node.vote;
+            let release_view = &node.release_view;
+
             // A repair without a reply may arrive after the span, and store our token again.
             let confirmed =
                 vote.is_yes() && release_view.is_free(vote) && end.counts_yes_of(index, now);
             self.done += usize::from(confirmed);
+
             // A node that never had our key cannot confirm, so its reply is not awaited.
             let may_confirm = *release_view != ReleaseView::NONE && release_view.awaits_reply(vote);
             self.pending += usize::from(in_time && !confirmed && may_confirm);
