@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::outcome::{During as _, Outcome};
 
-/// Returns a unique key. It contains the process id, a counter, and a random number for processes on other machines.
-/// All keys share one slot of a cluster.
+/// Returns a unique key. It contains the process id, a counter, and a random number for processes
+/// on other machines. All keys share one slot of a cluster.
 pub(super) fn key() -> Outcome<String> {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let number = COUNT.fetch_add(1, Ordering::Relaxed);

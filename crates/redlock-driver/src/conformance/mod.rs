@@ -1,4 +1,5 @@
-//! The checks that `redlock-conformance` exports. They are here because programs also name them by this path.
+//! The checks that `redlock-conformance` exports. They are here because programs also name them by
+//! this path.
 
 mod connect;
 mod key;
@@ -35,8 +36,9 @@ pub async fn check<R: Runtime>(runtime: R) -> Result<Report, Violation> {
 
 /// Runs all [`connect_checks`] in order, against the Redis server at `url`.
 ///
-/// This takes about a second of real time, so a paused clock does not work. Use a test server of version 6 or later,
-/// and a user that may call `CLIENT`. All keys begin with `{redlock:conformance}:`, and expire within a minute.
+/// This takes about a second of real time, so a paused clock does not work. Use a test server of
+/// version 6 or later, and a user that may call `CLIENT`. All keys begin with
+/// `{redlock:conformance}:`, and expire within a minute.
 ///
 /// # Errors
 /// The first [`Violation`]. This is also the result if there is no server at `url`.
@@ -49,8 +51,8 @@ pub async fn check_connect<R: Connect>(runtime: R, url: &str) -> Result<Report, 
 
 /// Runs all [`transport_checks`] in order, on the node to which `transport` sends.
 ///
-/// Use a test node. All keys begin with `{redlock:conformance}:`, and expire within a minute, except for one fencing
-/// counter.
+/// Use a test node. All keys begin with `{redlock:conformance}:`, and expire within a minute,
+/// except for one fencing counter.
 ///
 /// The order of commands is not checked, because a lease is safe without it.
 ///

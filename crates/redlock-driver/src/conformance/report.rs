@@ -31,7 +31,8 @@ impl Report {
         &self.passed
     }
 
-    /// The names of the checks that were too slow at first and passed later. On an idle machine there are none.
+    /// The names of the checks that were too slow at first and passed later. On an idle machine
+    /// there are none.
     #[must_use]
     pub fn repeated(&self) -> &[&'static str] {
         &self.repeated

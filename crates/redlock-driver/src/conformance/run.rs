@@ -23,6 +23,7 @@ pub struct Check<R> {
 type Try = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
 impl<R: Runtime> Check<R> {
+    /// Creates a check. `run` makes one try, and `demand` is the rule that a violation quotes.
     pub(crate) fn new<F>(
         name: &'static str,
         demand: &'static str,
@@ -61,7 +62,8 @@ impl<R: Runtime> Check<R> {
         self.run_within(LIMIT, runtime).await.map(|_| ())
     }
 
-    /// Returns whether the check was repeated.
+    /// Runs the check with `limit` for each try, and tries again after a failure that a busy
+    /// machine may have caused. Returns whether the check was repeated.
     pub(crate) async fn run_within(&self, limit: Duration, runtime: R) -> Result<bool, Violation> {
         let mut tries = 0;
         loop {
@@ -80,6 +82,7 @@ impl<R: Runtime> Check<R> {
         }
     }
 
+    /// Makes one try. A panic, or taking longer than `limit`, is a certain failure.
     async fn try_once(&self, limit: Duration, runtime: R) -> Outcome {
         // No state of a check is used after its end, so a panic cannot leave a broken state.
         let outcome = AssertUnwindSafe(async { (self.run)(runtime).await }).catch_unwind();
@@ -128,6 +131,6 @@ impl<R> fmt::Debug for Check<R> {
 /// The real time that one try of a check may take. None needs a tenth of it.
 pub(crate) const LIMIT: Duration = Duration::from_secs(10);
 
-/// How often a check is tried if a busy machine may have caused its failure. On a machine with eight times as much to
-/// do as it can, a check may fail every other time.
+/// How often a check is tried if a busy machine may have caused its failure. On a machine with
+/// eight times as much to do as it can, a check may fail every other time.
 pub(crate) const TRIES: u32 = 10;

@@ -10,10 +10,12 @@ use futures_util::future::{Either, select};
 use super::outcome::{Failure, Outcome};
 use crate::runtime::Runtime;
 
-/// How much too early a sleep may end: one tick of a timer with a resolution of 1 ms, and the rounding of such a clock.
+/// How much too early a sleep may end: one tick of a timer with a resolution of 1 ms, and the
+/// rounding of such a clock.
 pub const EARLY: Duration = Duration::from_millis(2);
 
-/// How late anything may be. This is more than any timer needs, and more than a busy machine usually takes.
+/// How late anything may be. This is more than any timer needs, and more than a busy machine
+/// usually takes.
 pub const LATE: Duration = Duration::from_millis(100);
 
 pub(super) const fn ms(millis: u64) -> Duration {
@@ -28,7 +30,7 @@ pub(super) async fn pause<R: Runtime>(runtime: &R, span: Duration) {
 }
 
 /// Returns the output of the future, or `None` if it takes longer than `span`.
-pub(super) async fn by<R: Runtime, F: Future>(
+pub(super) async fn with_timeout<R: Runtime, F: Future>(
     runtime: &R,
     span: Duration,
     future: F,

@@ -13,8 +13,8 @@ use futures_util::task::AtomicWaker;
 
 /// Returns the output of the future, or `None` if it takes longer than `limit` in real time.
 ///
-/// The timer is a thread, because the timers of the runtime may be wrong, and would fire at once on a paused clock. It
-/// cannot end a future that blocks the thread on which it is polled.
+/// The timer is a thread, because the timers of the runtime may be wrong, and would fire at once on
+/// a paused clock. It cannot end a future that blocks the thread on which it is polled.
 pub(crate) async fn within<F: Future>(limit: Duration, future: F) -> Option<F::Output> {
     let alarm = Alarm::set(limit);
     let mut future = pin!(future);
@@ -45,6 +45,7 @@ struct Bell {
 }
 
 impl Alarm {
+    /// Starts a thread that rings the bell after `limit`, unless the alarm is dropped before.
     fn set(limit: Duration) -> Self {
         let bell = Arc::new(Bell::default());
         let (running, ended) = channel();
@@ -55,12 +56,14 @@ impl Alarm {
                 rings.waker.wake();
             }
         };
+
         // If no thread can be started, there is no limit.
         drop(
             thread::Builder::new()
                 .name("redlock-conformance".into())
                 .spawn(ring),
         );
+
         Self {
             bell,
             _running: running,

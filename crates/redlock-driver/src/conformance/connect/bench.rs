@@ -6,7 +6,7 @@ use std::time::Duration;
 use redis::{Client, Cmd, RedisError, RedisResult, Value, cmd, from_redis_value};
 
 use super::super::outcome::{During as _, Failure, Outcome};
-use super::super::time::by;
+use super::super::time::with_timeout;
 use crate::redis::{Connect, Connection};
 
 /// The runtime and the address of the server.
@@ -29,14 +29,16 @@ impl<R: Connect> ConnectBench<R> {
     }
 
     pub(super) async fn connect(&self) -> Outcome<R::Connection> {
-        let connection = by(&self.runtime, GENEROUS, self.runtime.connect(&self.client)).await;
+        let connection =
+            with_timeout(&self.runtime, GENEROUS, self.runtime.connect(&self.client)).await;
         let connection =
             connection.ok_or_else(|| Failure::likely("connecting to the server did not end"))?;
         connection.during("connecting to the server")
     }
 }
 
-/// Calls the server. A server error is returned as `Err`, even if the connection returned it within an `Ok`.
+/// Calls the server. A server error is returned as `Err`, even if the connection returned it within
+/// an `Ok`.
 pub(super) async fn ask<C: Connection>(connection: &C, command: &Cmd) -> RedisResult<Value> {
     flat(connection.call(command.clone()).await)
 }
@@ -68,7 +70,8 @@ pub(super) fn is_text(reply: &RedisResult<Value>, text: &str) -> bool {
     matches!(reply, Ok(Value::BulkString(bytes)) if bytes == text.as_bytes())
 }
 
-/// A command to which the server replies with nil after this time. It blocks only its own connection.
+/// A command to which the server replies with nil after this time. It blocks only its own
+/// connection.
 pub(super) fn slow(key: &str, span: Duration) -> Cmd {
     cmd("BLPOP").arg(key).arg(span.as_secs_f64()).to_owned()
 }

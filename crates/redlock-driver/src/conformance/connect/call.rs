@@ -10,11 +10,12 @@ use redis::{RedisResult, Value, cmd};
 
 use super::super::key::key;
 use super::super::outcome::{During as _, Failure, Outcome, must, should};
-use super::super::time::{by, ms, timed, yield_now};
+use super::super::time::{ms, timed, with_timeout, yield_now};
 use super::bench::{ConnectBench, GENEROUS, ask, echo, flat, is_text, number, slow};
 use crate::redis::{Connect, Connection};
 
-/// Polls many calls in order for the first time, and then waits for them in reverse order.
+/// Checks that commands are executed in the order of their first polls, although they are awaited
+/// in reverse order. Each appends one byte, so its reply shows its position.
 pub(super) async fn keeps_order<R: Connect>(bench: ConnectBench<R>) -> Outcome {
     let connection = bench.connect().await?;
     let key = key()?;
@@ -24,9 +25,11 @@ pub(super) async fn keeps_order<R: Connect>(bench: ConnectBench<R>) -> Outcome {
     )
     .await
     .during("SET")?;
+
     let mut expected = 0;
     for _ in 0..3 {
-        // More than 50, the usual size of a buffer, and less than the 128 steps that tokio lets a task take at once.
+        // More than 50, the usual size of a buffer, and less than the 128 steps that tokio lets a
+        // task take at once.
         yield_now().await;
         let mut calls = Vec::new();
         for _ in 0..60 {
@@ -41,8 +44,9 @@ pub(super) async fn keeps_order<R: Connect>(bench: ConnectBench<R>) -> Outcome {
             expected += 1;
             calls.push((expected, call));
         }
+
         while let Some((expected, call)) = calls.pop() {
-            let reply = by(&bench.runtime, GENEROUS, call).await.map(flat);
+            let reply = with_timeout(&bench.runtime, GENEROUS, call).await.map(flat);
             let reply =
                 reply.ok_or_else(|| Failure::likely("a call got no reply within two seconds"))?;
             let in_order = matches!(&reply, Ok(Value::Int(length)) if *length == expected);
@@ -54,17 +58,20 @@ pub(super) async fn keeps_order<R: Connect>(bench: ConnectBench<R>) -> Outcome {
             )?;
         }
     }
+
     let length = number(&connection, cmd("STRLEN").arg(&key)).await?;
     must(
         length == expected,
         format_args!("{expected} commands were carried out {length} times"),
     )?;
+
     ask(&connection, cmd("DEL").arg(&key))
         .await
         .during("DEL")
         .map(|_| ())
 }
 
+/// Checks that each of 100 tasks on one connection gets its own replies.
 pub(super) async fn serves_many_callers<R: Connect>(bench: ConnectBench<R>) -> Outcome {
     let connection = bench.connect().await?;
     let mut ends = Vec::new();
@@ -78,6 +85,7 @@ pub(super) async fn serves_many_callers<R: Connect>(bench: ConnectBench<R>) -> O
         bench.runtime.spawn(task).during("spawning a task")?;
         ends.push(end);
     }
+
     for end in ends {
         end.await.during("waiting for a task that calls")??;
     }
@@ -92,6 +100,7 @@ async fn echo_five_times<C: Connection>(connection: &C, caller: u32) -> Outcome 
     Ok(())
 }
 
+/// Checks that an error of the server keeps its code, and leaves the connection usable.
 pub(super) async fn shows_server_errors<R: Connect>(bench: ConnectBench<R>) -> Outcome {
     let connection = bench.connect().await?;
     let unknown = "0000000000000000000000000000000000000000";
@@ -99,6 +108,7 @@ pub(super) async fn shows_server_errors<R: Connect>(bench: ConnectBench<R>) -> O
         ("NOSCRIPT", cmd("EVALSHA").arg(unknown).arg(0).to_owned()),
         ("ERR", cmd("ECHO")),
     ];
+
     for (code, command) in cases {
         let reply = ask(&connection, &command).await;
         let seen = reply.as_ref().err().and_then(redis::RedisError::code) == Some(code);
@@ -111,19 +121,25 @@ pub(super) async fn shows_server_errors<R: Connect>(bench: ConnectBench<R>) -> O
     Ok(())
 }
 
+/// Checks that the reply to a dropped call reaches neither a waiting call nor a later one.
 pub(super) async fn forgets_dropped_calls<R: Connect>(bench: ConnectBench<R>) -> Outcome {
     let connection = bench.connect().await?;
     let key = key()?;
-    // Some calls are never polled, some are dropped while they wait, and some are kept. All wait behind a slow command.
+
+    // Some calls are never polled, some are dropped while they wait, and some are kept. All wait
+    // behind a slow command.
     let mut held_up = Box::pin(connection.call(slow(&key, ms(100))));
     let _ = held_up
         .as_mut()
         .poll(&mut Context::from_waker(Waker::noop()));
+
     let mut kept = Vec::new();
     for number in 0..30 {
         let text = number.to_string();
         let mut call = Box::pin(connection.call(echo(&text)));
-        if number % 3 == 0 {
+        let is_polled = number % 3 != 0;
+        let is_kept = number % 3 == 1;
+        if !is_polled {
             continue;
         }
         let polled = call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
@@ -131,14 +147,16 @@ pub(super) async fn forgets_dropped_calls<R: Connect>(bench: ConnectBench<R>) ->
             polled.is_pending(),
             format_args!("a call behind a slow command got its reply first"),
         )?;
-        if number % 3 == 1 {
+        if is_kept {
             kept.push((text, call));
         }
     }
     drop(held_up);
+
     for (text, call) in kept {
         expect_echo(&text, &flat(call.await))?;
     }
+
     for number in 0..10 {
         let text = format!("later {number}");
         expect_echo(&text, &ask(&connection, &echo(&text)).await)?;
@@ -146,6 +164,7 @@ pub(super) async fn forgets_dropped_calls<R: Connect>(bench: ConnectBench<R>) ->
     Ok(())
 }
 
+/// Checks that a call waits for a slow reply. Deadlines are the job of the driver.
 pub(super) async fn has_no_timeout<R: Connect>(bench: ConnectBench<R>) -> Outcome {
     let connection = bench.connect().await?;
     let key = key()?;
@@ -154,6 +173,7 @@ pub(super) async fn has_no_timeout<R: Connect>(bench: ConnectBench<R>) -> Outcom
         reply == Ok(Value::Nil),
         format_args!("a command that takes the server {SLOW:?} got the reply {reply:?}"),
     )?;
+
     let waited = took + ms(20) >= SLOW;
     should(
         waited,

@@ -9,7 +9,7 @@ use futures_channel::oneshot;
 use redis::{Client, cmd, from_redis_value};
 
 use super::super::outcome::{During as _, Failure, Outcome, must, should};
-use super::super::time::{by, ms, pause};
+use super::super::time::{ms, pause, with_timeout};
 use super::bench::{ConnectBench, GENEROUS, ask, echo, id, is_text};
 use crate::redis::{Connect, Connection};
 
@@ -28,19 +28,21 @@ pub(super) async fn reports_a_refused_connection<R: Connect>(bench: ConnectBench
     let address = listener.local_addr().during("looking for a free port")?;
     drop(listener);
     let client = Client::open(format!("redis://{address}")).during("the url of a free port")?;
-    match by(&bench.runtime, GENEROUS, bench.runtime.connect(&client)).await {
+    match with_timeout(&bench.runtime, GENEROUS, bench.runtime.connect(&client)).await {
         Some(Err(_)) => Ok(()),
         Some(Ok(_)) => Err(Failure::certain("connecting to a closed port succeeded")),
         None => Err(Failure::likely("connecting to a closed port did not end")),
     }
 }
 
-/// The server accepts the connection and never replies, so the handshake does not end.
+/// Checks that a dropped `connect()` closes its socket. The server accepts the connection and never
+/// replies, so the handshake does not end.
 pub(super) async fn may_be_dropped<R: Connect>(bench: ConnectBench<R>) -> Outcome {
     let listener =
         TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).during("listening on a free port")?;
     let address = listener.local_addr().during("listening on a free port")?;
     let client = Client::open(format!("redis://{address}")).during("the url of a free port")?;
+
     let (sender, closed) = oneshot::channel();
     let listen = move || {
         // The check may have ended.
@@ -52,13 +54,13 @@ pub(super) async fn may_be_dropped<R: Connect>(bench: ConnectBench<R>) -> Outcom
             .spawn(listen)
             .during("starting a thread")?,
     );
-    if by(&bench.runtime, ms(50), bench.runtime.connect(&client))
-        .await
-        .is_some()
-    {
+
+    let connected = with_timeout(&bench.runtime, ms(50), bench.runtime.connect(&client)).await;
+    if connected.is_some() {
         // There is no handshake, so there is nothing to cancel.
         return Ok(());
     }
+
     // Ends the thread if no connection was opened.
     drop(TcpStream::connect(address));
     let closed = closed.await.during("a server that never replies")?;
@@ -83,8 +85,10 @@ fn read_to_end(listener: &TcpListener) -> io::Result<()> {
     }
 }
 
+/// Checks by `CLIENT ID` that clones share a connection, and that each `connect()` opens one.
 pub(super) async fn makes_one_connection<R: Connect>(bench: ConnectBench<R>) -> Outcome {
-    let (first, second) = (bench.connect().await?, bench.connect().await?);
+    let first = bench.connect().await?;
+    let second = bench.connect().await?;
     let clone = first.clone();
     let ids = [
         id(&first).await?,
@@ -92,18 +96,22 @@ pub(super) async fn makes_one_connection<R: Connect>(bench: ConnectBench<R>) -> 
         id(&second).await?,
         id(&first).await?,
     ];
+
+    let [first_id, clone_id, second_id, first_id_again] = ids;
     must(
-        ids[0] == ids[1] && ids[0] == ids[3],
+        first_id == clone_id && first_id == first_id_again,
         format_args!("clones of one connection were several: {ids:?}"),
     )?;
     must(
-        ids[0] != ids[2],
+        first_id != second_id,
         format_args!("two calls of connect() made one connection: {ids:?}"),
     )
 }
 
+/// Checks that the server lists a connection until its last clone is dropped, and no longer.
 pub(super) async fn closes_with_the_last_clone<R: Connect>(bench: ConnectBench<R>) -> Outcome {
-    let (watcher, watched) = (bench.connect().await?, bench.connect().await?);
+    let watcher = bench.connect().await?;
+    let watched = bench.connect().await?;
     let number = id(&watched).await?;
     let clone = watched.clone();
     drop(watched);
@@ -113,6 +121,7 @@ pub(super) async fn closes_with_the_last_clone<R: Connect>(bench: ConnectBench<R
         there,
         format_args!("a connection was closed while a clone of it was left"),
     )?;
+
     drop(clone);
     for _ in 0..100 {
         if !is_there(&watcher, number).await? {

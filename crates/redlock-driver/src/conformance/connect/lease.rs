@@ -9,8 +9,11 @@ use super::bench::{ConnectBench, LONG, ask};
 use crate::api::manager::Manager;
 use crate::redis::Connect;
 
+/// Checks that a fenced lease is acquired, excludes a second one, and is extended and released. A
+/// separate connection reads what the server has stored.
 pub(super) async fn carries_a_lease<R: Connect>(bench: ConnectBench<R>) -> Outcome {
-    let (key, fence) = (key()?, key()?);
+    let resource = key()?;
+    let fence = key()?;
     let watcher = bench.connect().await?;
     let config = Config::builder()
         .ttl(LONG)
@@ -19,9 +22,12 @@ pub(super) async fn carries_a_lease<R: Connect>(bench: ConnectBench<R>) -> Outco
         .during("settings")?;
     let manager =
         Manager::single_on(bench.runtime.clone(), &*bench.url, config).during("a manager")?;
-    let lock = manager.lock(&*key).fencing(&*fence);
+
+    let lock = manager.lock(&*resource).fencing(&*fence);
     let lease = lock.acquire().await.during("acquiring a lease")?;
-    let value = ask(&watcher, cmd("GET").arg(&key)).await.during("GET")?;
+    let value = ask(&watcher, cmd("GET").arg(&resource))
+        .await
+        .during("GET")?;
     let token = Value::BulkString(lease.token().to_hex().as_str().into());
     must(
         value == token,
@@ -32,19 +38,24 @@ pub(super) async fn carries_a_lease<R: Connect>(bench: ConnectBench<R>) -> Outco
         number == Some(1),
         format_args!("the first fencing token was {number:?}"),
     )?;
+
     let refused = lock.acquire().await;
     let taken = matches!(&refused, Err(Error::NotAcquired(failure)) if failure.is_taken());
     should(
         taken,
         format_args!("acquiring a lease that is held ended as {refused:?}"),
     )?;
+
     lease.extend(2 * LONG).await.during("extending a lease")?;
     lease.release().await.during("releasing a lease")?;
-    let value = ask(&watcher, cmd("GET").arg(&key)).await.during("GET")?;
+    let value = ask(&watcher, cmd("GET").arg(&resource))
+        .await
+        .during("GET")?;
     must(
         value == Value::Nil,
         format_args!("a lease that was released left its key"),
     )?;
+
     manager.close().await;
     ask(&watcher, cmd("DEL").arg(&fence))
         .await

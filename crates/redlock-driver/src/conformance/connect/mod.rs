@@ -15,6 +15,7 @@ use super::outcome::Outcome;
 use crate::redis::Connect;
 use bench::ConnectBench;
 
+/// Returns the checks of connections to the server at `url`, each with its name and its demand.
 pub(super) fn checks<R: Connect>(url: &str) -> Vec<Check<R>> {
     let list = ConnectChecks { url: url.into() };
     vec![
@@ -94,6 +95,7 @@ struct ConnectChecks {
 }
 
 impl ConnectChecks {
+    /// Creates a check that gets a new [`ConnectBench`] for each try.
     fn check<R: Connect, F>(
         &self,
         name: &'static str,
@@ -105,7 +107,8 @@ impl ConnectChecks {
     {
         let url = Arc::clone(&self.url);
         Check::new(name, demand, move |runtime| {
-            let (bench, run) = (ConnectBench::new(runtime, &url), run.clone());
+            let bench = ConnectBench::new(runtime, &url);
+            let run = run.clone();
             async move { run(bench?).await }
         })
     }

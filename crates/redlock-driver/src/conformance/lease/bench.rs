@@ -40,6 +40,7 @@ impl<R: Runtime> LeaseBench<R> {
             [only] => Manager::single_on(runtime.clone(), only, config),
             several => Manager::redlock_on(runtime.clone(), several, config),
         };
+
         Ok(Self {
             manager: manager.during("a manager")?,
             runtime,
@@ -71,6 +72,7 @@ impl<R: Runtime> LeaseBench<R> {
             self.manager.stats().running == 0
         })
         .await?;
+
         let left = self.holders();
         should(
             left == 0,
@@ -82,7 +84,8 @@ impl<R: Runtime> LeaseBench<R> {
     }
 }
 
-/// Polls the future up to this many times, 1 ms apart, and then drops it. Returns its output if it has ended.
+/// Polls the future up to this many times, 1 ms apart, and then drops it. Returns its output if it
+/// has ended.
 pub(super) async fn poll_up_to<R: Runtime, F: Future>(
     runtime: &R,
     polls: usize,

@@ -8,11 +8,11 @@ use super::bench::{LONG, LeaseBench, poll_up_to};
 use crate::api::lease::Lease;
 use crate::runtime::Runtime;
 
-/// Drops the future after each possible number of polls, from none to its end, while commands and replies are in
-/// transit.
+/// Checks that a dropped acquire leaves no key and no task. Drops it after each possible number of
+/// polls, from none to its end, while commands and replies are in transit.
 pub(super) async fn acquire_may_be_dropped<R: Runtime>(runtime: R) -> Outcome {
     for nodes in [1, 3] {
-        for polls in 0..MOST_POLLS {
+        for polls in 0..MAX_POLLS {
             let bench = slow_bench(runtime.clone(), nodes)?;
             let lock = bench.lock();
             let acquired = poll_up_to(&bench.runtime, polls, lock.acquire()).await;
@@ -24,6 +24,7 @@ pub(super) async fn acquire_may_be_dropped<R: Runtime>(runtime: R) -> Outcome {
                     .await
                     .during("releasing at slow nodes")?;
             }
+
             bench
                 .is_clean(&format!(
                     "after an acquire that was dropped after {polls} polls"
@@ -32,36 +33,40 @@ pub(super) async fn acquire_may_be_dropped<R: Runtime>(runtime: R) -> Outcome {
             if completed {
                 break;
             }
-            may_go_on(polls)?;
+            check_poll_limit(polls)?;
         }
     }
     Ok(())
 }
 
+/// Checks that an extension that is dropped after any number of polls leaves the lease valid.
 pub(super) async fn extend_may_be_dropped<R: Runtime>(runtime: R) -> Outcome {
-    for polls in 0..MOST_POLLS {
+    for polls in 0..MAX_POLLS {
         let (bench, lease) = slow_lease(runtime.clone()).await?;
         let extended = poll_up_to(&bench.runtime, polls, lease.extend(LONG)).await;
         should(
             lease.is_valid(),
             format_args!("an extension that was dropped ended the lease"),
         )?;
+
         drop(lease);
         bench
             .is_clean(&format!(
                 "after an extension that was dropped after {polls} polls"
             ))
             .await?;
+
         if let Some(extended) = extended {
             return extended.during("extending at slow nodes");
         }
-        may_go_on(polls)?;
+        check_poll_limit(polls)?;
     }
     Ok(())
 }
 
+/// Checks that a release that is dropped after any number of polls still deletes the keys.
 pub(super) async fn release_may_be_dropped<R: Runtime>(runtime: R) -> Outcome {
-    for polls in 0..MOST_POLLS {
+    for polls in 0..MAX_POLLS {
         let (bench, lease) = slow_lease(runtime.clone()).await?;
         let released = poll_up_to(&bench.runtime, polls, lease.release()).await;
         bench
@@ -69,19 +74,21 @@ pub(super) async fn release_may_be_dropped<R: Runtime>(runtime: R) -> Outcome {
                 "after a release that was dropped after {polls} polls"
             ))
             .await?;
+
         if let Some(released) = released {
             return released.during("releasing at slow nodes");
         }
-        may_go_on(polls)?;
+        check_poll_limit(polls)?;
     }
     Ok(())
 }
 
-/// Drops the lease in its task, and on a thread that does not belong to the runtime.
+/// Checks that a dropped lease is released, also from a thread outside of the runtime.
 pub(super) async fn handle_may_be_dropped<R: Runtime>(runtime: R) -> Outcome {
     let (bench, lease) = slow_lease(runtime).await?;
     drop(lease);
     bench.is_clean("after a lease was dropped").await?;
+
     let lease = bench
         .lock()
         .acquire()
@@ -117,13 +124,14 @@ async fn slow_lease<R: Runtime>(runtime: R) -> Outcome<(LeaseBench<R>, Lease<R>)
     Ok((bench, lease))
 }
 
-fn may_go_on(polls: usize) -> Outcome {
+/// Fails if an operation has used up its polls without ending.
+fn check_poll_limit(polls: usize) -> Outcome {
     let case = "an operation of a few milliseconds had not ended";
     should(
-        polls + 1 < MOST_POLLS,
+        polls + 1 < MAX_POLLS,
         format_args!("{case} after {polls} polls a millisecond apart"),
     )
 }
 
 /// About ten are needed.
-const MOST_POLLS: usize = 100;
+const MAX_POLLS: usize = 100;

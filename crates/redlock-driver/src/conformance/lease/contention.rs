@@ -14,6 +14,8 @@ use super::bench::LeaseBench;
 use crate::api::lock::Lock;
 use crate::runtime::Runtime;
 
+/// Checks that a held lease is refused after all attempts, and that a caller that waits for it gets
+/// it after the release.
 pub(super) async fn goes_to_the_one_who_waits<R: Runtime>(runtime: R) -> Outcome {
     let bench = LeaseBench::new(runtime, 3, |settings| {
         settings.attempts(3).retry_delay(ms(10))
@@ -46,14 +48,17 @@ pub(super) async fn goes_to_the_one_who_waits<R: Runtime>(runtime: R) -> Outcome
     bench.is_clean("after two leases one after the other").await
 }
 
-/// Six tasks acquire the lease three times each.
+/// Checks that a lease never has two holders, while six tasks acquire it three times each.
 pub(super) async fn is_never_shared<R: Runtime>(runtime: R) -> Outcome {
     let bench = LeaseBench::new(runtime, 3, |settings| settings.retry_delay(ms(2)))?;
     let holders = Arc::new(AtomicUsize::new(0));
+
     let mut ends = Vec::new();
     for _ in 0..6 {
         let (sender, end) = oneshot::channel();
-        let (runtime, lock, holders) = (bench.runtime.clone(), bench.lock(), Arc::clone(&holders));
+        let runtime = bench.runtime.clone();
+        let lock = bench.lock();
+        let holders = Arc::clone(&holders);
         let task = async move {
             // The check may have ended.
             let _ = sender.send(take_turns(runtime, lock, &holders).await);
@@ -61,27 +66,32 @@ pub(super) async fn is_never_shared<R: Runtime>(runtime: R) -> Outcome {
         bench.runtime.spawn(task).during("spawning a task")?;
         ends.push(end);
     }
+
     for end in join_all(ends).await {
         end.map_err(|_| Failure::certain("a task was dropped before its end"))??;
     }
     bench.is_clean("after eighteen leases").await
 }
 
+/// Acquires the lease three times, and fails if `holders` counts another task meanwhile.
 async fn take_turns<R: Runtime>(runtime: R, lock: Lock<R>, holders: &AtomicUsize) -> Outcome {
     for _ in 0..3 {
         let lease = lock
             .acquire_within(Duration::from_secs(3))
             .await
             .during("one of six that take turns")?;
+
         let others = holders.fetch_add(1, Ordering::SeqCst);
         yield_now().await;
         pause(&runtime, ms(1)).await;
         let valid = lease.is_valid();
         holders.fetch_sub(1, Ordering::SeqCst);
+        // On a stalled machine the lease may expire, and then a second holder is legitimate.
         must(
             others == 0 || !valid,
             format_args!("{others} others held a lease at the same time"),
         )?;
+
         lease
             .release()
             .await

@@ -9,7 +9,7 @@ use futures_util::future::{join, join_all};
 use redlock_core::{LockLost, LossReason};
 
 use super::super::outcome::{During as _, Outcome, must, should};
-use super::super::time::{LATE, by, ms};
+use super::super::time::{LATE, ms, with_timeout};
 use super::bench::LeaseBench;
 use crate::api::lease::Lease;
 use crate::node::MemoryServer;
@@ -34,9 +34,11 @@ pub(super) async fn ends_although_it_is_renewed<R: Runtime>(runtime: R) -> Outco
     bench.is_clean("after a lease that was not renewed").await
 }
 
+/// Waits for the loss of the lease, which must come when its validity ends.
 async fn expires_in_time<R: Runtime>(bench: &LeaseBench<R>, lease: &Lease<R>) -> Outcome {
     let runtime = &bench.runtime;
     let deadline = runtime.now().saturating_add(lease.valid_for());
+
     // Compares with a sleep to the same deadline, because a busy machine makes both late.
     let lost = async {
         let reason = lease.lost().await;
@@ -47,6 +49,7 @@ async fn expires_in_time<R: Runtime>(bench: &LeaseBench<R>, lease: &Lease<R>) ->
         runtime.now()
     };
     let ((reason, ended), control) = join(lost, control).await;
+
     should(
         reason == LossReason::Expired,
         format_args!("a lease that has expired was lost for another reason: {reason}"),
@@ -55,6 +58,7 @@ async fn expires_in_time<R: Runtime>(bench: &LeaseBench<R>, lease: &Lease<R>) ->
         !lease.is_valid(),
         format_args!("a lease that was lost is valid"),
     )?;
+
     let early = deadline.saturating_since(ended);
     must(
         early.is_zero(),
@@ -67,9 +71,11 @@ async fn expires_in_time<R: Runtime>(bench: &LeaseBench<R>, lease: &Lease<R>) ->
     )
 }
 
+/// Checks that `lost()` reports an expiry to every task, reports a drop, and ignores a release.
 pub(super) async fn loss_is_heard_by_all<R: Runtime>(runtime: R) -> Outcome {
     let bench = LeaseBench::new(runtime, 3, |settings| settings.ttl(ms(60)))?;
     let lease = bench.lock().acquire().await.during("acquiring a lease")?;
+
     let mut heard = Vec::new();
     for _ in 0..5 {
         let (sender, receiver) = oneshot::channel();
@@ -80,7 +86,8 @@ pub(super) async fn loss_is_heard_by_all<R: Runtime>(runtime: R) -> Outcome {
         bench.runtime.spawn(listen).during("spawning a task")?;
         heard.push(receiver);
     }
-    let reasons = by(&bench.runtime, ms(60) + LATE, join_all(heard)).await;
+
+    let reasons = with_timeout(&bench.runtime, ms(60) + LATE, join_all(heard)).await;
     let all = reasons
         .iter()
         .flatten()
@@ -90,7 +97,8 @@ pub(super) async fn loss_is_heard_by_all<R: Runtime>(runtime: R) -> Outcome {
         all == 5,
         format_args!("only {all} of five tasks were notified of the loss of a lease"),
     )?;
-    let late = by(&bench.runtime, LATE, lease.lost()).await;
+
+    let late = with_timeout(&bench.runtime, LATE, lease.lost()).await;
     should(
         late == Some(LossReason::Expired),
         format_args!("a task that waits after the loss got {late:?}"),
@@ -104,7 +112,7 @@ pub(super) async fn loss_is_heard_by_all<R: Runtime>(runtime: R) -> Outcome {
         .during("acquiring a lease that had expired")?;
     let lost = lease.lost();
     drop(lease);
-    let reason = by(&bench.runtime, LATE, lost).await;
+    let reason = with_timeout(&bench.runtime, LATE, lost).await;
     should(
         reason == Some(LossReason::Closed),
         format_args!("a task that waits for a dropped lease got {reason:?}"),
@@ -118,23 +126,26 @@ pub(super) async fn loss_is_heard_by_all<R: Runtime>(runtime: R) -> Outcome {
         .during("acquiring a lease that was dropped")?;
     let lost = lease.lost();
     lease.release().await.during("releasing a lease")?;
-    let none = by(&bench.runtime, ms(10), lost).await;
+    let none = with_timeout(&bench.runtime, ms(10), lost).await;
     should(
         none.is_none(),
         format_args!("a release was reported as a loss: {none:?}"),
     )
 }
 
+/// Checks that `Lease::run` drops endless work when the lease expires, and reports the loss.
 pub(super) async fn work_ends_with_it<R: Runtime>(runtime: R) -> Outcome {
     let bench = LeaseBench::new(runtime, 3, |settings| settings.ttl(ms(60)))?;
     let lease = bench.lock().acquire().await.during("acquiring a lease")?;
+
     let stopped = Arc::new(AtomicBool::new(false));
     let flag = SetOnDrop(Arc::clone(&stopped));
     let work = async move {
         let _flag = flag;
         pending::<()>().await;
     };
-    let ended = by(&bench.runtime, ms(60) + LATE, lease.run(work)).await;
+
+    let ended = with_timeout(&bench.runtime, ms(60) + LATE, lease.run(work)).await;
     let lost = Some(Err(LockLost {
         reason: LossReason::Expired,
     }));

@@ -12,8 +12,8 @@ mod silence;
 use super::Check;
 use crate::runtime::Runtime;
 
-/// The demand of checks that use all methods of the runtime. If the checks of each method pass and one of these fails,
-/// the cause is rarely a single method.
+/// The demand of checks that use all methods of the runtime. If the checks of each method pass and
+/// one of these fails, the cause is rarely a single method.
 const TOGETHER: &str = "now(), sleep_until() and spawn() must work together: a task that waits for several \
                         sleeps and replies must be woken by each of them";
 
@@ -22,6 +22,7 @@ const CLEAN: &str = "when a future is dropped, the tasks that it has spawned mus
 
 const DEADLINE: &str = "a sleep must end at its deadline, even if nothing else wakes the task";
 
+/// Returns the checks of leases on in-memory nodes, each with its name and its demand.
 pub(super) fn checks<R: Runtime>() -> Vec<Check<R>> {
     vec![
         Check::new(

@@ -8,6 +8,8 @@ use super::bench::{LONG, LeaseBench};
 use crate::node::MemoryServer;
 use crate::runtime::Runtime;
 
+/// Checks that acquire, extend and release fail at the operation timeout while two of three nodes
+/// hang, and that no key is left when they resume.
 pub(super) async fn silent_quorum_times_out<R: Runtime>(runtime: R) -> Outcome {
     let timeout = ms(60);
     let bench = LeaseBench::new(runtime, 3, |settings| {
@@ -51,6 +53,7 @@ pub(super) async fn silent_quorum_times_out<R: Runtime>(runtime: R) -> Outcome {
         ),
     )?;
     in_time("extending", took)?;
+
     let (released, took) = timed(&bench.runtime, lease.release()).await;
     let unsure = matches!(&released, Err(Error::NotReleased(_)));
     should(
@@ -67,13 +70,13 @@ pub(super) async fn silent_minority_costs_nothing<R: Runtime>(runtime: R) -> Out
 }
 
 pub(super) async fn dead_minority_costs_nothing<R: Runtime>(runtime: R) -> Outcome {
-    let (die, live) = (
-        |node: &MemoryServer| node.refuse(true),
-        |node: &MemoryServer| node.refuse(false),
-    );
+    let die = |node: &MemoryServer| node.refuse(true);
+    let live = |node: &MemoryServer| node.refuse(false);
     minority_costs_nothing(runtime, "dead", die, live).await
 }
 
+/// Checks that no operation waits for the one node of three that `harm` has disabled. `kind` names
+/// its state in messages, and `heal` undoes it.
 async fn minority_costs_nothing<R: Runtime>(
     runtime: R,
     kind: &str,
@@ -87,18 +90,22 @@ async fn minority_costs_nothing<R: Runtime>(
             format_args!("with one of three nodes {kind} {what} took {took:?}"),
         )
     };
+
     harm(&bench.nodes[0]);
     for _ in 0..2 {
         let (acquired, took) = timed(&bench.runtime, bench.lock().acquire()).await;
         let lease = acquired.during("acquiring from two of three nodes")?;
         costs_nothing("acquiring", took)?;
+
         let (extended, took) = timed(&bench.runtime, lease.extend(LONG)).await;
         extended.during("extending at two of three nodes")?;
         costs_nothing("extending", took)?;
+
         let (released, took) = timed(&bench.runtime, lease.release()).await;
         released.during("releasing at two of three nodes")?;
         costs_nothing("releasing", took)?;
     }
+
     heal(&bench.nodes[0]);
     bench.is_clean("after leases at two of three nodes").await
 }

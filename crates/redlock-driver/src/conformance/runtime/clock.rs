@@ -7,6 +7,7 @@ use super::super::outcome::{During as _, Failure, Outcome, must, should};
 use super::super::time::{EARLY, ms, pause};
 use crate::runtime::{Runtime, SuspendAwareClock};
 
+/// Checks that no reading of the clock is less than the one before, across sleeps too.
 pub(super) async fn never_goes_back<R: Runtime>(runtime: R) -> Outcome {
     let mut last = runtime.now();
     for _ in 0..5 {
@@ -24,15 +25,15 @@ pub(super) async fn never_goes_back<R: Runtime>(runtime: R) -> Outcome {
     Ok(())
 }
 
+/// Checks that the clock advances by the length of a sleep, and keeps up with real time.
 pub(super) async fn moves_on<R: Runtime>(runtime: R) -> Outcome {
     let real = SuspendAwareClock::new();
     let start = runtime.now();
     let span = ms(40);
     pause(&runtime, span).await;
-    let (went, passed) = (
-        runtime.now().saturating_since(start),
-        real.now().since_epoch(),
-    );
+    let went = runtime.now().saturating_since(start);
+    let passed = real.now().since_epoch();
+
     must(
         went > Duration::ZERO,
         format_args!("the clock stood still during a sleep of {span:?}"),
@@ -41,7 +42,9 @@ pub(super) async fn moves_on<R: Runtime>(runtime: R) -> Outcome {
         went + EARLY >= span,
         format_args!("the clock went {went:?} during a sleep of {span:?}"),
     )?;
-    // In a test, the clock may be faster than real time. If it is slower, a lease outlives its keys.
+
+    // In a test, the clock may be faster than real time. If it is slower, a lease outlives its
+    // keys.
     let least = passed.mul_f64(0.8).saturating_sub(ms(5));
     should(
         went >= least,
@@ -49,6 +52,7 @@ pub(super) async fn moves_on<R: Runtime>(runtime: R) -> Outcome {
     )
 }
 
+/// Checks that clones read the same clock, whenever they were made.
 pub(super) async fn is_shared_by_clones<R: Runtime>(runtime: R) -> Outcome {
     let early = runtime.clone();
     pause(&runtime, ms(10)).await;
@@ -64,9 +68,11 @@ pub(super) async fn is_shared_by_clones<R: Runtime>(runtime: R) -> Outcome {
     Ok(())
 }
 
+/// Checks that a reading on another thread lies between those before and after it on this one.
 pub(super) async fn works_on_other_threads<R: Runtime>(runtime: R) -> Outcome {
     // Makes a clock that starts anew on each thread fall behind.
     pause(&runtime, ms(10)).await;
+
     let elsewhere = runtime.clone();
     let before = runtime.now();
     let thread = thread::Builder::new().spawn(move || {
@@ -79,9 +85,10 @@ pub(super) async fn works_on_other_threads<R: Runtime>(runtime: R) -> Outcome {
     let after = runtime.now();
     let now =
         read.map_err(|_| Failure::certain("now() panicked on a thread outside of the runtime"))?;
+
     if after.saturating_since(before) < HALF {
-        // The clock does not advance with real time, so a test controls it. Other threads may then see another clock,
-        // as with tokio's paused one.
+        // The clock does not advance with real time, so a test controls it. Other threads may then
+        // see another clock, as with tokio's paused one.
         return Ok(());
     }
     must(

@@ -7,6 +7,7 @@ mod task;
 use super::Check;
 use crate::runtime::Runtime;
 
+/// Returns the checks of the clock, sleeps and tasks, each with its name and its demand.
 pub(super) fn checks<R: Runtime>() -> Vec<Check<R>> {
     vec![
         Check::new(

@@ -13,6 +13,7 @@ use super::super::outcome::{Failure, Outcome, must, should};
 use super::super::time::{EARLY, LATE, ms, pause, poll_once, timed};
 use crate::runtime::Runtime;
 
+/// Checks that sleeps of several lengths end at their deadlines, within the tolerances.
 pub(super) async fn is_never_early_and_not_late<R: Runtime>(runtime: R) -> Outcome {
     for span in [ms(1), Duration::from_micros(2_700), ms(10), ms(50)] {
         let deadline = runtime.now().saturating_add(span);
@@ -28,6 +29,7 @@ pub(super) async fn is_never_early_and_not_late<R: Runtime>(runtime: R) -> Outco
     Ok(())
 }
 
+/// Checks that a sleep ends at once if its deadline has passed when it is first polled.
 pub(super) async fn ends_at_once_when_its_time_is_over<R: Runtime>(runtime: R) -> Outcome {
     pause(&runtime, ms(5)).await;
     let now = runtime.now();
@@ -45,6 +47,7 @@ pub(super) async fn ends_at_once_when_its_time_is_over<R: Runtime>(runtime: R) -
             format_args!("a sleep whose deadline had passed {over:?} ago took {took:?}"),
         )?;
     }
+
     // The deadline is an instant, and not a duration from the first poll.
     let sleep = runtime.sleep_until(runtime.now().saturating_add(ms(30)));
     pause(&runtime, ms(40)).await;
@@ -56,6 +59,7 @@ pub(super) async fn ends_at_once_when_its_time_is_over<R: Runtime>(runtime: R) -
     )
 }
 
+/// Checks that sleeps end in the order of their deadlines, not in that of their creation.
 pub(super) async fn ends_in_order<R: Runtime>(runtime: R) -> Outcome {
     let start = runtime.now();
     let sleeps = [100, 20, 80, 40, 60].map(|span| {
@@ -65,6 +69,7 @@ pub(super) async fn ends_in_order<R: Runtime>(runtime: R) -> Outcome {
             span
         }
     });
+
     let ended: Vec<_> = FuturesUnordered::from_iter(sleeps).collect().await;
     // If the machine stalls, several sleeps may end at the same moment.
     should(
@@ -73,19 +78,23 @@ pub(super) async fn ends_in_order<R: Runtime>(runtime: R) -> Outcome {
     )
 }
 
+/// Checks that 300 concurrent sleeps with scattered deadlines all end on time.
 pub(super) async fn many_at_once<R: Runtime>(runtime: R) -> Outcome {
     let start = runtime.now();
     let sleeps = (0..300).map(|number| {
-        let (deadline, runtime) = (start.saturating_add(ms(number * 7 % 30)), runtime.clone());
+        let deadline = start.saturating_add(ms(number * 7 % 30));
+        let runtime = runtime.clone();
         async move {
             runtime.sleep_until(deadline).await;
             not_early(deadline, runtime.now())
         }
     });
+
     let mut sleeps = FuturesUnordered::from_iter(sleeps);
     while let Some(ended) = sleeps.next().await {
         ended?;
     }
+
     let took = runtime.now().saturating_since(start);
     should(
         took <= ms(30) + LATE,
@@ -93,6 +102,7 @@ pub(super) async fn many_at_once<R: Runtime>(runtime: R) -> Outcome {
     )
 }
 
+/// Checks that a sleep uses the waker of its last poll, not that of its first.
 pub(super) async fn wakes_last_poller<R: Runtime>(runtime: R) -> Outcome {
     let deadline = runtime.now().saturating_add(ms(10));
     let mut sleep = Box::pin(runtime.sleep_until(deadline));
@@ -108,6 +118,7 @@ pub(super) async fn wakes_last_poller<R: Runtime>(runtime: R) -> Outcome {
     not_early(deadline, runtime.now())
 }
 
+/// Checks that dropped sleeps, polled or not, disturb neither a running sleep nor a later one.
 pub(super) async fn may_be_dropped<R: Runtime>(runtime: R) -> Outcome {
     let start = runtime.now();
     let deadline = start.saturating_add(ms(20));
@@ -116,6 +127,7 @@ pub(super) async fn may_be_dropped<R: Runtime>(runtime: R) -> Outcome {
         poll_once(&mut survivor).await.is_pending(),
         format_args!("a sleep of 20 ms ended at once"),
     )?;
+
     for number in 0..100 {
         let mut dropped = Box::pin(runtime.sleep_until(start.saturating_add(ms(number % 40))));
         if number % 3 > 0 {
@@ -126,6 +138,7 @@ pub(super) async fn may_be_dropped<R: Runtime>(runtime: R) -> Outcome {
             pause(&runtime, ms(1)).await;
         }
     }
+
     survivor.await;
     let ended = runtime.now();
     not_early(deadline, ended)?;
@@ -134,6 +147,7 @@ pub(super) async fn may_be_dropped<R: Runtime>(runtime: R) -> Outcome {
         late <= LATE,
         format_args!("beside 100 sleeps that were dropped one of 20 ms ended {late:?} late"),
     )?;
+
     // Waits until the deadlines of the dropped sleeps have passed.
     let ((), took) = timed(&runtime, pause(&runtime, ms(30))).await;
     must(
@@ -142,6 +156,7 @@ pub(super) async fn may_be_dropped<R: Runtime>(runtime: R) -> Outcome {
     )
 }
 
+/// Checks that sleeps neither panic nor end if their deadlines could overflow a timer.
 pub(super) async fn may_be_for_ever<R: Runtime>(runtime: R) -> Outcome {
     let years = Duration::from_secs(1_000 * 365 * 24 * 60 * 60);
     let ends = [
@@ -150,6 +165,7 @@ pub(super) async fn may_be_for_ever<R: Runtime>(runtime: R) -> Outcome {
         Instant::from_epoch(Duration::from_millis(u64::MAX)),
         runtime.now().saturating_add(years),
     ];
+
     let mut sleeps = ends.map(|end| Box::pin(runtime.sleep_until(end)));
     for _ in 0..2 {
         for (sleep, end) in sleeps.iter_mut().zip(ends) {

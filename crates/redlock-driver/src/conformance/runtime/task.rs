@@ -14,9 +14,10 @@ use futures_util::future::join_all;
 use redlock_core::Instant;
 
 use super::super::outcome::{During as _, Failure, Outcome, must};
-use super::super::time::{LATE, by, eventually, ms, pause, yield_now};
+use super::super::time::{LATE, eventually, ms, pause, with_timeout, yield_now};
 use crate::runtime::{NotRunning, Runtime, SuspendAwareClock};
 
+/// Checks that `spawn` returns while its task still runs: the task waits for that return.
 pub(super) async fn spawn_does_not_wait<R: Runtime>(runtime: R) -> Outcome {
     let returned = Arc::new(AtomicBool::new(false));
     let (sender, verdict) = oneshot::channel();
@@ -24,17 +25,19 @@ pub(super) async fn spawn_does_not_wait<R: Runtime>(runtime: R) -> Outcome {
     let real = SuspendAwareClock::new();
     let task = async move {
         // On another thread, the task may start before `spawn` has returned, but only briefly.
-        let mut waited = false;
-        while !seen.load(Ordering::Acquire) && !waited {
-            waited = real.now() > Instant::from_epoch(SPAWN_TIMEOUT);
+        let mut timed_out = false;
+        while !seen.load(Ordering::Acquire) && !timed_out {
+            timed_out = real.now() > Instant::from_epoch(SPAWN_TIMEOUT);
             yield_now().await;
         }
-        let _ = sender.send(waited);
+        let _ = sender.send(timed_out);
     };
+
     runtime.spawn(task).map_err(refused)?;
     returned.store(true, Ordering::Release);
+
     // Whether the task runs is a matter of the next check.
-    match by(&runtime, ms(500), verdict).await {
+    match with_timeout(&runtime, ms(500), verdict).await {
         Some(Ok(true)) => Err(Failure::likely(format_args!(
             "spawn() had not returned after its task had run for {SPAWN_TIMEOUT:?}"
         ))),
@@ -42,6 +45,7 @@ pub(super) async fn spawn_does_not_wait<R: Runtime>(runtime: R) -> Outcome {
     }
 }
 
+/// Checks that a task that yields and sleeps runs to its end without being awaited.
 pub(super) async fn runs_to_its_end<R: Runtime>(runtime: R) -> Outcome {
     let (sender, mut ending) = oneshot::channel();
     let sleeper = runtime.clone();
@@ -53,6 +57,7 @@ pub(super) async fn runs_to_its_end<R: Runtime>(runtime: R) -> Outcome {
         let _ = sender.send(());
     };
     runtime.spawn(task).map_err(refused)?;
+
     // The task is not awaited, because it must run by itself.
     let mut dropped = false;
     let over = || match ending.try_recv() {
@@ -73,6 +78,7 @@ pub(super) async fn runs_to_its_end<R: Runtime>(runtime: R) -> Outcome {
     must(!dropped, format_args!("a task was dropped before its end"))
 }
 
+/// Checks that a waiting task does not keep others from running.
 pub(super) async fn many_run_at_once<R: Runtime>(runtime: R) -> Outcome {
     // Each task waits until all others have started.
     let (open, gate) = oneshot::channel::<()>();
@@ -90,13 +96,15 @@ pub(super) async fn many_run_at_once<R: Runtime>(runtime: R) -> Outcome {
         ended.push(spawned(&runtime, task)?);
         begun.push(has_begun);
     }
-    let all = by(&runtime, GENEROUS, join_all(begun)).await;
+
+    let all = with_timeout(&runtime, GENEROUS, join_all(begun)).await;
     let all =
         all.ok_or_else(|| Failure::likely("of 100 tasks that wait for each other not all began"))?;
     must(
         all.iter().all(Result::is_ok),
         format_args!("a task was dropped before it began"),
     )?;
+
     let _ = open.send(());
     for (number, end) in ended.into_iter().enumerate() {
         let same = end.await? == number;
@@ -105,6 +113,7 @@ pub(super) async fn many_run_at_once<R: Runtime>(runtime: R) -> Outcome {
     Ok(())
 }
 
+/// Checks that a task can spawn another, which may outlive it.
 pub(super) async fn may_spawn<R: Runtime>(runtime: R) -> Outcome {
     let outer = runtime.clone();
     // Each task ends before the one that it has spawned, except the last.
@@ -115,6 +124,7 @@ pub(super) async fn may_spawn<R: Runtime>(runtime: R) -> Outcome {
             spawned(&inner, async { 3 })?.await
         })
     })?;
+
     let innermost = end.await??.await??;
     must(
         innermost == 3,
@@ -122,6 +132,7 @@ pub(super) async fn may_spawn<R: Runtime>(runtime: R) -> Outcome {
     )
 }
 
+/// Checks that a task runs again when a thread outside of the runtime wakes it.
 pub(super) async fn is_woken_from_other_threads<R: Runtime>(runtime: R) -> Outcome {
     let mut ends = Vec::new();
     for pause in [Duration::ZERO, ms(1), ms(10)] {
@@ -138,18 +149,22 @@ pub(super) async fn is_woken_from_other_threads<R: Runtime>(runtime: R) -> Outco
                 .during("starting a thread")?,
         );
     }
+
     for end in ends {
         end.await?.during("waiting for another thread")?;
     }
     Ok(())
 }
 
+/// Checks that a panic ends only its own task: a waiting task goes on, and a new one runs.
 pub(super) async fn panic_stays_inside<R: Runtime>(runtime: R) -> Outcome {
     if cfg!(not(panic = "unwind")) {
         return Ok(());
     }
+
     let (open, gate) = oneshot::channel();
     let bystander = spawned(&runtime, gate)?;
+
     for sleeps in [false, true, false] {
         let (sender, receiver) = oneshot::channel::<()>();
         let sleeper = runtime.clone();
@@ -164,21 +179,23 @@ pub(super) async fn panic_stays_inside<R: Runtime>(runtime: R) -> Outcome {
             ));
         };
         runtime.spawn(task).map_err(refused)?;
-        let dropped = by(&runtime, GENEROUS, receiver).await.is_some();
+        let dropped = with_timeout(&runtime, GENEROUS, receiver).await.is_some();
         must(
             dropped,
             format_args!("a task that was to panic did not end and drop what it owned"),
         )?;
     }
+
     let _ = open.send(5);
-    let kept = by(&runtime, GENEROUS, bystander).await;
+    let kept = with_timeout(&runtime, GENEROUS, bystander).await;
     let kept =
         kept.ok_or_else(|| Failure::certain("after a panic in one task another did not go on"))?;
     must(
         matches!(kept?, Ok(5)),
         format_args!("a panic in one task ended another"),
     )?;
-    let next = by(&runtime, GENEROUS, spawned(&runtime, async { 6 })?).await;
+
+    let next = with_timeout(&runtime, GENEROUS, spawned(&runtime, async { 6 })?).await;
     let next =
         next.ok_or_else(|| Failure::certain("after a panic in one task no other was run"))?;
     must(
@@ -187,6 +204,7 @@ pub(super) async fn panic_stays_inside<R: Runtime>(runtime: R) -> Outcome {
     )
 }
 
+/// Checks that on a thread outside of the runtime, `spawn` returns `Ok` exactly if the task runs.
 pub(super) async fn is_run_or_refused_elsewhere<R: Runtime>(runtime: R) -> Outcome {
     let (sender, receiver) = oneshot::channel();
     let elsewhere = runtime.clone();
@@ -201,6 +219,7 @@ pub(super) async fn is_run_or_refused_elsewhere<R: Runtime>(runtime: R) -> Outco
     let spawned = thread.join();
     let spawned = spawned
         .map_err(|_| Failure::certain("spawn() panicked on a thread outside of the runtime"))?;
+
     match (spawned, receiver.await) {
         (Ok(()), Ok(())) | (Err(NotRunning), Err(oneshot::Canceled)) => Ok(()),
         (Ok(()), Err(oneshot::Canceled)) => {
@@ -210,6 +229,7 @@ pub(super) async fn is_run_or_refused_elsewhere<R: Runtime>(runtime: R) -> Outco
     }
 }
 
+/// Checks that `here()` returns the same inside a task as where the task was spawned.
 pub(super) async fn runs_where_here_says<R: Runtime>(runtime: R) -> Outcome {
     let here = runtime
         .here()
@@ -221,6 +241,7 @@ pub(super) async fn runs_where_here_says<R: Runtime>(runtime: R) -> Outcome {
             (here, in_task) => here.is_none() && in_task.is_none(),
         }
     })?;
+
     must(
         end.await?,
         format_args!("here() returned another runtime in a task than where the task was spawned"),

@@ -76,8 +76,10 @@ fn check_names_are_unique_and_have_a_group() {
     assert_eq!(names.len(), checks.len());
     for check in &checks {
         let (group, rest) = check.name().split_once("::").unwrap();
-        assert!(["clock", "sleep", "task", "lease"].contains(&group) && !rest.is_empty());
-        assert!(!check.demand().is_empty() && format!("{check:?}").contains(check.name()));
+        assert!(["clock", "sleep", "task", "lease"].contains(&group));
+        assert!(!rest.is_empty());
+        assert!(!check.demand().is_empty());
+        assert!(format!("{check:?}").contains(check.name()));
     }
 }
 

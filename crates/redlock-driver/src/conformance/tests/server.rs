@@ -1,4 +1,5 @@
-//! A small Redis server for the checks of `connect`. It uses threads and a map, and keys do not expire.
+//! A small Redis server for the checks of `connect`. It uses threads and a map, and keys do not
+//! expire.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;

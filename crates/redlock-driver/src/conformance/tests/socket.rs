@@ -97,7 +97,8 @@ impl Connect for Dialler {
         client: &Client,
     ) -> impl Future<Output = RedisResult<Socket>> + Send + 'static {
         let address = client.get_connection_info().addr().to_string();
-        let (flaw, only) = (self.flaw, Arc::clone(&self.only));
+        let flaw = self.flaw;
+        let only = Arc::clone(&self.only);
         async move {
             if let Some(socket) = only
                 .lock()
@@ -112,7 +113,8 @@ impl Connect for Dialler {
                 stream: Arc::default(),
             };
             let (sender, dialled) = channel();
-            let (stream, there) = (Arc::clone(&attempt.stream), address.clone());
+            let stream = Arc::clone(&attempt.stream);
+            let there = address.clone();
             thread::spawn(move || sender.send(Socket::dial(flaw, there, &stream)));
             let socket = match dialled.await.unwrap() {
                 Err(_) if flaw == SocketFlaw::HidesRefusal => Socket::new(flaw, address, None),
@@ -199,7 +201,8 @@ impl Socket {
         Ok((number, reply))
     }
 
-    /// Lets the commands after the first 50 wait. If replies made room, a fast server would hide the flaw.
+    /// Lets the commands after the first 50 wait. If replies made room, a fast server would hide
+    /// the flaw.
     async fn has_room(&self) {
         let is_full = self.0.lane.lock().unwrap().last >= 50;
         if is_full {

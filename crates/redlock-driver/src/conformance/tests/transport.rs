@@ -68,7 +68,8 @@ impl Transport for Wired {
         &self,
         command: &Command,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
-        let (flaw, mut command) = (self.flaw, command.clone());
+        let flaw = self.flaw;
+        let mut command = command.clone();
         let of_a_lease = command.id.get() < 100;
         match (flaw, &mut command.intent) {
             (Flaw::Panics, _) => std::panic::resume_unwind(Box::new("not implemented")),
@@ -81,7 +82,8 @@ impl Transport for Wired {
             _ => {}
         }
         let send = || -> BoxFuture<'static, _> { Box::pin(self.nodes.send(&command)) };
-        let (first, again) = (send(), (flaw == Flaw::SendsTwice).then(send));
+        let first = send();
+        let again = (flaw == Flaw::SendsTwice).then(send);
         let fenced = matches!(command.intent, Intent::FencedAcquire { .. });
         let extends = matches!(command.intent, Intent::CompareAndPexpire { .. });
         let many = self.waiting.fetch_add(1, Ordering::Relaxed) > 50;
@@ -167,9 +169,12 @@ impl Transport for Wired {
         &self,
         key: &Arc<str>,
     ) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
-        let (flaw, server, key) = (self.flaw, self.server.clone(), Arc::clone(key));
+        let flaw = self.flaw;
+        let server = self.server.clone();
+        let key = Arc::clone(key);
         let changes = unfold(None, move |last| {
-            let (server, key) = (server.clone(), Arc::clone(&key));
+            let server = server.clone();
+            let key = Arc::clone(&key);
             async move {
                 loop {
                     let value = server.get(&key).map(String::into_bytes);

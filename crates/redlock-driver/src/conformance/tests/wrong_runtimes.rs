@@ -202,7 +202,8 @@ async fn wrong_tasks() {
     .await;
 }
 
-/// This runtime passes the checks of the single methods, because those are short. It needs real time.
+/// This runtime passes the checks of the single methods, because those are short. It needs real
+/// time.
 #[tokio::test]
 async fn tasks_that_end_too_early() {
     all_fail_at(&[(

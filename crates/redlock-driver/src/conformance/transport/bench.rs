@@ -13,7 +13,7 @@ use redlock_core::{
 
 use super::super::key::FENCE;
 use super::super::outcome::{During as _, Failure, Outcome};
-use super::super::time::{LATE, by, ms};
+use super::super::time::{LATE, ms, with_timeout};
 use crate::node::transport::Transport;
 use crate::runtime::Runtime;
 
@@ -28,7 +28,7 @@ impl<R: Runtime, T: Transport> TransportBench<R, T> {
         vote(&intent, self.reply(&intent, self.send(key, &intent)).await?)
     }
 
-    /// Does the same with extras.
+    /// Sends a command with extras, and returns the vote of the node.
     pub(super) async fn vote_with(
         &self,
         key: &str,
@@ -39,13 +39,16 @@ impl<R: Runtime, T: Transport> TransportBench<R, T> {
             .transport
             .send_with_extras(&self.command(key, &intent), extras)
             .boxed();
+
         match self.reply(&intent, sent).await? {
+            // An acquire of several keys is refused with the number of the key that is taken.
             Ok(reply) if extras.resources.is_some() && reply.taken_key().is_some() => Ok(Vote::No),
             reply => vote(&intent, reply),
         }
     }
 
-    /// Does the same for a delayed release. Returns `None` if the transport has no such step.
+    /// Sends a delayed release, and returns the vote. Returns `None` if the transport has no such
+    /// step.
     pub(super) async fn release(
         &self,
         key: &str,
@@ -55,12 +58,14 @@ impl<R: Runtime, T: Transport> TransportBench<R, T> {
     ) -> Outcome<Option<Vote>> {
         let command = self.command(key, &extend(token, ttl)?);
         let release = DelayedRelease::new(replacement, self.runtime.now().saturating_add(ttl));
+
         let sent = self
             .transport
             .send_delayed_release(&command, extras, release)
             .map(|sent| sent.boxed());
         let Some(sent) = sent else { return Ok(None) };
-        vote(&command.intent, self.reply(&command.intent, sent).await?).map(Some)
+        let reply = self.reply(&command.intent, sent).await?;
+        vote(&command.intent, reply).map(Some)
     }
 
     pub(super) fn send(&self, key: &str, intent: &Intent) -> SentCommand {
@@ -76,7 +81,7 @@ impl<R: Runtime, T: Transport> TransportBench<R, T> {
     }
 
     async fn reply(&self, intent: &Intent, sent: SentCommand) -> Outcome<Result<Reply, Fault>> {
-        let reply = by(&self.runtime, GENEROUS, sent).await;
+        let reply = with_timeout(&self.runtime, GENEROUS, sent).await;
         reply.ok_or_else(|| {
             Failure::likely(format_args!(
                 "{} got no reply within {GENEROUS:?}",
@@ -85,12 +90,15 @@ impl<R: Runtime, T: Transport> TransportBench<R, T> {
         })
     }
 
+    /// Builds a command with a new id and a generous deadline.
     fn command(&self, key: &str, intent: &Intent) -> Command {
         // These ids are far from those of a lease.
         static COUNT: AtomicU64 = AtomicU64::new(1 << 32);
         let id = CommandId::new(COUNT.fetch_add(1, Ordering::Relaxed));
         let deadline = self.runtime.now().saturating_add(GENEROUS);
-        let (node, key, intent) = (NodeId::new(0), key.into(), intent.clone());
+        let node = NodeId::new(0);
+        let key = key.into();
+        let intent = intent.clone();
         Command {
             id,
             node,

@@ -7,16 +7,22 @@ use redlock_core::{Vote, interpret};
 
 use super::super::key::key;
 use super::super::outcome::{During as _, Failure, Outcome, must, should};
-use super::super::time::{by, pause};
+use super::super::time::{pause, with_timeout};
 use super::bench::{GENEROUS, LONG, TransportBench, delete, extend, fenced, set, token};
 use crate::node::transport::Transport;
 use crate::runtime::Runtime;
 
+/// Checks the vote for each intent on a key that is free, ours or another client's, and that
+/// fencing tokens grow.
 pub(super) async fn carries_every_command<R: Runtime, T: Transport>(
     bench: TransportBench<R, T>,
 ) -> Outcome {
-    let (key, ours, theirs) = (key()?, token()?, token()?);
-    let (yes, no) = (Vote::Yes(None), Vote::No);
+    let key = key()?;
+    let ours = token()?;
+    let theirs = token()?;
+    let yes = Vote::Yes(None);
+    let no = Vote::No;
+
     let steps = [
         (delete(ours), &no, "no key"),
         (extend(ours, LONG)?, &no, "no key"),
@@ -38,6 +44,7 @@ pub(super) async fn carries_every_command<R: Runtime, T: Transport>(
             format_args!("{name} with {case} got the reply {vote:?}"),
         )?;
     }
+
     let mut last = None;
     for _ in 0..5 {
         let Vote::Yes(Some(number)) = bench.vote(&key, fenced(ours)?).await? else {
@@ -50,6 +57,7 @@ pub(super) async fn carries_every_command<R: Runtime, T: Transport>(
             format_args!("{number:?} came after {last:?}"),
         )?;
         last = Some(number);
+
         let deleted = bench.vote(&key, delete(ours)).await?;
         must(
             deleted == yes,
@@ -59,12 +67,16 @@ pub(super) async fn carries_every_command<R: Runtime, T: Transport>(
     Ok(())
 }
 
+/// Checks that a key expires by the ttl that was set last, be it longer or shorter than before.
 pub(super) async fn lets_keys_expire<R: Runtime, T: Transport>(
     bench: TransportBench<R, T>,
 ) -> Outcome {
-    let (short, extended, shortened) = (key()?, key()?, key()?);
+    let short = key()?;
+    let extended = key()?;
+    let shortened = key()?;
     let token = token()?;
     let (ttl, wait) = bench.short_ttl();
+
     for (key, before, after) in [
         (&short, ttl, None),
         (&extended, ttl, Some(LONG)),
@@ -75,11 +87,13 @@ pub(super) async fn lets_keys_expire<R: Runtime, T: Transport>(
             bench.vote(key, extend(token, after)?).await?;
         }
     }
+
     let early = bench.vote(&short, set(token, LONG)?).await?;
     should(
         early == Vote::No,
         format_args!("a key of {ttl:?} was gone at once"),
     )?;
+
     pause(&bench.runtime, wait).await;
     for (key, vote, case) in [
         (&short, Vote::No, format!("set for {ttl:?}")),
@@ -103,7 +117,8 @@ pub(super) async fn lets_keys_expire<R: Runtime, T: Transport>(
     Ok(())
 }
 
-/// Half of the commands must be refused, so that a reply to the wrong command is noticed.
+/// Checks that each of 100 tasks gets its own replies. Some commands must be refused, so that a
+/// reply to the wrong command is noticed.
 pub(super) async fn serves_many_callers<R: Runtime, T: Transport>(
     bench: TransportBench<R, T>,
 ) -> Outcome {
@@ -119,14 +134,18 @@ pub(super) async fn serves_many_callers<R: Runtime, T: Transport>(
         runtime.spawn(task).during("spawning a task")?;
         ends.push(end);
     }
+
     for end in ends {
         end.await.during("waiting for a task that sends")??;
     }
     Ok(())
 }
 
+/// Acquires, extends and deletes a new key, while a second token must be refused.
 async fn acquire_and_release<R: Runtime, T: Transport>(bench: &TransportBench<R, T>) -> Outcome {
-    let (key, ours, theirs) = (key()?, token()?, token()?);
+    let key = key()?;
+    let ours = token()?;
+    let theirs = token()?;
     for (intent, yes) in [
         (set(ours, LONG)?, true),
         (set(theirs, LONG)?, false),
@@ -136,35 +155,38 @@ async fn acquire_and_release<R: Runtime, T: Transport>(bench: &TransportBench<R,
     ] {
         let name = intent.name();
         let vote = bench.vote(&key, intent).await?;
+        let is_granted = vote != Vote::No;
         must(
-            (vote == Vote::No) != yes,
+            is_granted == yes,
             format_args!("among many commands, {name} got the reply {vote:?}"),
         )?;
     }
     Ok(())
 }
 
-/// Sends commands that succeed and commands that are refused, and keeps only the latter.
+/// Checks that the reply to a dropped command goes to no other. It drops the commands that succeed
+/// and keeps those that are refused, so any yes is a wrong reply.
 pub(super) async fn forgets_dropped_calls<R: Runtime, T: Transport>(
     bench: TransportBench<R, T>,
 ) -> Outcome {
     let taken = key()?;
     let ours = token()?;
     bench.vote(&taken, set(ours, LONG)?).await?;
+
     let mut kept = Vec::new();
     for number in 0..30 {
-        let (key, intent) = match number % 2 {
-            0 => (key()?, set(token()?, GENEROUS)?),
-            _ => (taken.clone(), set(token()?, GENEROUS)?),
-        };
+        let is_refused = number % 2 == 1;
+        let key = if is_refused { taken.clone() } else { key()? };
+        let intent = set(token()?, GENEROUS)?;
         let mut sent = bench.send(&key, &intent);
         let polled = sent.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        if number % 2 == 1 && polled.is_pending() {
+        if is_refused && polled.is_pending() {
             kept.push((intent, sent));
         }
     }
+
     for (intent, sent) in kept {
-        let reply = by(&bench.runtime, GENEROUS, sent).await;
+        let reply = with_timeout(&bench.runtime, GENEROUS, sent).await;
         let reply =
             reply.ok_or_else(|| Failure::likely("a command got no reply within two seconds"))?;
         let vote = interpret(&intent, reply);
@@ -173,6 +195,7 @@ pub(super) async fn forgets_dropped_calls<R: Runtime, T: Transport>(
             format_args!("beside dropped commands, a command that must be refused got {vote:?}"),
         )?;
     }
+
     let deleted = bench.vote(&taken, delete(ours)).await?;
     must(
         deleted == Vote::Yes(None),

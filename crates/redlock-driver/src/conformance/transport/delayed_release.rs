@@ -11,24 +11,22 @@ use super::bench::{LONG, TransportBench, delete, extend, set, token};
 use crate::node::transport::Transport;
 use crate::runtime::Runtime;
 
+/// Checks delayed releases, which keep a key locked for a time under a replacement token. Passes if
+/// the transport has none.
 pub(super) async fn delays_releases<R: Runtime, T: Transport>(
     bench: TransportBench<R, T>,
 ) -> Outcome {
-    let Some(vote) = bench
-        .release(
-            &key()?,
-            &CommandExtras::default(),
-            [token()?, token()?],
-            LONG,
-        )
-        .await?
-    else {
+    let free_key = key()?;
+    let extras = CommandExtras::default();
+    let tokens = [token()?, token()?];
+    let Some(vote) = bench.release(&free_key, &extras, tokens, LONG).await? else {
         return Ok(());
     };
     must(
         vote == Vote::No,
         format_args!("a delayed release of no key got the reply {vote:?}"),
     )?;
+
     replaces_the_token(&bench, &[key()?.into()]).await?;
     if bench.transport.supports_several_resources() {
         replaces_the_token(&bench, &[key()?.into(), key()?.into()]).await?;
@@ -36,16 +34,20 @@ pub(super) async fn delays_releases<R: Runtime, T: Transport>(
     sets_the_ttl_once(&bench).await
 }
 
+/// Checks that a delayed release needs our token, and may be repeated. Afterwards the keys stay
+/// locked, and our token can neither extend nor delete them.
 async fn replaces_the_token<R: Runtime, T: Transport>(
     bench: &TransportBench<R, T>,
     keys: &[Arc<str>],
 ) -> Outcome {
-    let (ours, replacement) = (token()?, token()?);
+    let ours = token()?;
+    let replacement = token()?;
     let mut extras = CommandExtras::default();
     extras.resources = (keys.len() > 1).then(|| keys.into());
     for key in keys {
         bench.vote(key, set(ours, LONG)?).await?;
     }
+
     for (tokens, expected, case) in [
         ([token()?, token()?], Vote::No, "another token"),
         ([ours, replacement], Vote::Yes(None), "this token"),
@@ -59,6 +61,7 @@ async fn replaces_the_token<R: Runtime, T: Transport>(
             format_args!("a delayed release of a key with {case} got the reply {vote:?}"),
         )?;
     }
+
     for (number, key) in (1..).zip(keys) {
         for intent in [extend(ours, LONG)?, delete(ours), set(token()?, LONG)?] {
             let name = intent.name();
@@ -72,9 +75,14 @@ async fn replaces_the_token<R: Runtime, T: Transport>(
     Ok(())
 }
 
+/// Checks that a delayed release sets a longer or shorter ttl, and that its repetition does not.
 async fn sets_the_ttl_once<R: Runtime, T: Transport>(bench: &TransportBench<R, T>) -> Outcome {
-    let (lengthened, shortened, ours, replacement) = (key()?, key()?, token()?, token()?);
+    let lengthened = key()?;
+    let shortened = key()?;
+    let ours = token()?;
+    let replacement = token()?;
     let (short, wait) = bench.short_ttl();
+
     for (key, before, span) in [(&lengthened, short, LONG), (&shortened, LONG, short)] {
         bench.vote(key, set(ours, before)?).await?;
         // The second one is a repetition, and must change nothing.
@@ -88,6 +96,7 @@ async fn sets_the_ttl_once<R: Runtime, T: Transport>(bench: &TransportBench<R, T
             )?;
         }
     }
+
     pause(&bench.runtime, wait).await;
     for (key, span, expected) in [
         (&lengthened, LONG, Vote::No),

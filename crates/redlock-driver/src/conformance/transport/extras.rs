@@ -11,13 +11,17 @@ use super::bench::{LONG, TransportBench, delete, extend, fenced, set, token};
 use crate::node::transport::Transport;
 use crate::runtime::Runtime;
 
+/// Checks that a proposal above the fencing counter becomes the fencing token, and that tokens
+/// still grow with a smaller one. Passes if the transport has no extras.
 pub(super) async fn heeds_proposals<R: Runtime, T: Transport>(
     bench: TransportBench<R, T>,
 ) -> Outcome {
     if !bench.transport.supports_extras() {
         return Ok(());
     }
-    let (key, token) = (key()?, token()?);
+
+    let key = key()?;
+    let token = token()?;
     let first = propose(&bench, &key, token, 1).await?;
     let proposal = first.saturating_add(1_000);
     let raised = propose(&bench, &key, token, proposal).await?;
@@ -26,6 +30,7 @@ pub(super) async fn heeds_proposals<R: Runtime, T: Transport>(
         raised == proposal,
         format_args!("after {first}, the proposal {proposal} got the number {raised}"),
     )?;
+
     let mut last = raised;
     for proposal in [raised, first] {
         let next = propose(&bench, &key, token, proposal).await?;
@@ -52,24 +57,36 @@ async fn propose<R: Runtime, T: Transport>(
             "a proposal for a free key got no fencing token",
         ));
     };
+
     let again = bench.vote_with(key, fenced(token)?, &extras).await?;
     must(
         again == Vote::No,
         format_args!("a proposal for a taken key got the reply {again:?}"),
     )?;
+
     bench.vote(key, delete(token)).await?;
     Ok(number.get())
 }
 
+/// Checks that a command acts on all its keys, and acquires all or none. Passes if the transport
+/// cannot lock several resources.
 pub(super) async fn locks_several_keys<R: Runtime, T: Transport>(
     bench: TransportBench<R, T>,
 ) -> Outcome {
     if !bench.transport.supports_several_resources() {
         return Ok(());
     }
-    let (first, second, ours, theirs) = (key()?, key()?, token()?, token()?);
-    let (one, other, both) = (&[&*first][..], &[&*second][..], &[&*first, &*second][..]);
+
+    let first = key()?;
+    let second = key()?;
+    let ours = token()?;
+    let theirs = token()?;
+    let one = &[&*first][..];
+    let other = &[&*second][..];
+    let both = &[&*first, &*second][..];
+
     for acquire in [set(ours, LONG)?, fenced(ours)?] {
+        // Each step has the keys, the command, whether it must succeed, and words for a failure.
         let steps = [
             (other, set(theirs, LONG)?, true, "a free key"),
             (
@@ -126,6 +143,7 @@ pub(super) async fn locks_several_keys<R: Runtime, T: Transport>(
             expect(&bench, keys, intent, yes, case).await?;
         }
     }
+
     // A shorter ttl shows soon whether an extension has reached both keys.
     let (ttl, wait) = bench.short_ttl();
     expect(&bench, both, set(ours, LONG)?, true, "two free keys").await?;
@@ -165,8 +183,10 @@ async fn expect<R: Runtime, T: Transport>(
         extras.proposal = matches!(intent, Intent::FencedAcquire { .. }).then_some(1);
         bench.vote_with(keys[0], intent, &extras).await?
     };
+
+    let is_granted = vote != Vote::No;
     must(
-        (vote != Vote::No) == yes,
+        is_granted == yes,
         format_args!("{name} with {case} got the reply {vote:?}"),
     )
 }

@@ -14,6 +14,8 @@ use crate::node::Node;
 use crate::node::transport::Transport;
 use crate::runtime::Runtime;
 
+/// Checks that a lease on this transport, with and without fencing, excludes a second one, and can
+/// be extended, released and dropped.
 pub(super) async fn carries_a_lease<R: Runtime, T: Transport>(
     bench: TransportBench<R, T>,
 ) -> Outcome {
@@ -25,6 +27,7 @@ pub(super) async fn carries_a_lease<R: Runtime, T: Transport>(
         .during("settings")?;
     let node = Node::transport("conformance", Same(Arc::clone(&bench.transport)));
     let manager = Manager::single_on(bench.runtime.clone(), node, config).during("a manager")?;
+
     for fenced in [false, true] {
         let key = key()?;
         let mut lock = manager.lock(&*key);
@@ -36,12 +39,14 @@ pub(super) async fn carries_a_lease<R: Runtime, T: Transport>(
             lease.fencing_token().is_some() == fenced,
             format_args!("a lease has a fencing token without fencing, or none with it"),
         )?;
+
         let refused = lock.acquire().await;
         let taken = matches!(&refused, Err(Error::NotAcquired(failure)) if failure.is_taken());
         should(
             taken,
             format_args!("acquiring a lease that is held ended as {refused:?}"),
         )?;
+
         lease.extend(LONG).await.during("extending a lease")?;
         lease.release().await.during("releasing a lease")?;
 
@@ -64,6 +69,7 @@ pub(super) async fn carries_a_lease<R: Runtime, T: Transport>(
             format_args!("the key of a dropped lease was not deleted"),
         )?;
     }
+
     manager.close().await;
     Ok(())
 }

@@ -16,6 +16,7 @@ use crate::node::transport::Transport;
 use crate::runtime::Runtime;
 use bench::TransportBench;
 
+/// Returns the checks of a transport, each with its name and its demand.
 pub(super) fn checks<R: Runtime, T: Transport>(transport: T) -> Vec<Check<R>> {
     let list = TransportChecks {
         transport: Arc::new(transport),
@@ -74,6 +75,7 @@ struct TransportChecks<T> {
 }
 
 impl<T: Transport> TransportChecks<T> {
+    /// Creates a check whose tries all use the shared transport.
     fn check<R: Runtime, F>(
         &self,
         name: &'static str,

@@ -7,20 +7,23 @@ use futures_util::StreamExt as _;
 
 use super::super::key::key;
 use super::super::outcome::{Failure, Outcome, must};
-use super::super::time::by;
+use super::super::time::with_timeout;
 use super::bench::{GENEROUS, LONG, TransportBench, delete, set, token};
 use crate::node::transport::Transport;
 use crate::runtime::Runtime;
 
-/// Passes if the transport cannot watch keys.
+/// Checks that a watch reports the first value of a key and each change. Passes if the transport
+/// cannot watch keys.
 pub(super) async fn reports_changes<R: Runtime, T: Transport>(
     bench: TransportBench<R, T>,
 ) -> Outcome {
-    let (key, token) = (key()?, token()?);
+    let key = key()?;
+    let token = token()?;
     let Some(watch) = bench.transport.watch(&Arc::from(&*key)) else {
         return Ok(());
     };
     let mut watch = pin!(watch);
+
     let value = token.to_hex().as_bytes().to_vec();
     let steps = [
         (None, None, "a free key"),
@@ -31,7 +34,8 @@ pub(super) async fn reports_changes<R: Runtime, T: Transport>(
         if let Some(intent) = intent {
             bench.vote(&key, intent).await?;
         }
-        let item = by(&bench.runtime, GENEROUS, watch.next()).await;
+
+        let item = with_timeout(&bench.runtime, GENEROUS, watch.next()).await;
         let late = || {
             Failure::likely(format_args!(
                 "after {case}, watch() reported nothing within {GENEROUS:?}"

@@ -76,7 +76,8 @@ type Chain = Shared<Pin<Box<dyn Future<Output = ()> + Send>>>;
 impl Wrong {
     /// Must be called on the thread on which the runtime is used.
     pub(super) fn new(kind: Kind) -> Self {
-        let (epoch, home) = (tokio::time::Instant::now(), thread::current().id());
+        let epoch = tokio::time::Instant::now();
+        let home = thread::current().id();
         Self {
             kind,
             epoch,
