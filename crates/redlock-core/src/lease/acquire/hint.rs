@@ -237,7 +237,7 @@ mod tests {
                 .unwrap();
             drain(&mut machine);
             (0..2).for_each(|id| {
-                machine.handle_reply(Instant::EPOCH, CommandId::new(id), Ok(Reply::Nil))
+                machine.handle_reply(Instant::EPOCH, CommandId::new(id), Ok(Reply::Nil));
             });
             drain(&mut machine);
             machine.handle_hint(LATER, NodeId::new(1));

@@ -74,7 +74,7 @@ impl Transport for Wired {
         match (flaw, &mut command.intent) {
             (Flaw::Panics, _) => std::panic::resume_unwind(Box::new("not implemented")),
             (Flaw::NeverExpires, Intent::SetNxPx { ttl, .. }) => {
-                *ttl = Ttl::from_millis(60_000).unwrap()
+                *ttl = Ttl::from_millis(60_000).unwrap();
             }
             (Flaw::ForgetsDeletes, Intent::CompareAndDelete { .. }) if of_a_lease => {
                 command.key = "another".into();
