@@ -1,4 +1,7 @@
 //! Shares one set of connections to the sentinels between the nodes of a manager and of its queues.
+//!
+//! Each node is a *member* of the group. It reads the *view*, which is what all sentinels say
+//! together, and is woken when that changes.
 
 use std::any::Any;
 use std::future::poll_fn;
@@ -9,20 +12,20 @@ use std::task::{Poll, Waker};
 
 use futures_util::task::AtomicWaker;
 use redlock_core::{Cause, Instant};
-use tracing::warn;
 
 use super::rules::primary::SentinelMachine;
-use super::rules::{Primary, View};
-use crate::log_target;
+use super::rules::{Primary, Query, View};
+use super::warnings::Warnings;
 use crate::runtime::lock;
 
-/// What the sentinels have said to one runtime. A task asks them for as long as the group has members.
+/// What the sentinels have said to one runtime. A task asks them for as long as the group has
+/// members.
 pub(super) struct Group {
-    pub(super) name: Arc<str>,
+    name: Arc<str>,
     /// Identifies the runtime, if that can be told from others.
-    pub(super) runtime: Option<Box<dyn Any + Send + Sync>>,
+    runtime: Option<Box<dyn Any + Send + Sync>>,
     /// Wakes the task.
-    pub(super) task: AtomicWaker,
+    task: AtomicWaker,
     state: Mutex<GroupState>,
 }
 
@@ -30,15 +33,17 @@ struct GroupState {
     machine: SentinelMachine,
     /// The view after the last input.
     view: View,
-    /// Each with the time until which it needs evidence.
-    members: Vec<(Arc<Signal>, Option<Instant>)>,
+    members: Vec<MemberState>,
     /// The task has ended or is about to.
     is_over: bool,
-    /// Why the primary refuses `WAIT`.
-    wait_refusal: Option<Cause>,
-    /// Set if the log says that a sentinel cannot be asked: whether it says that a permission is missing too.
-    warned: Option<bool>,
-    has_named_permission: bool,
+    warnings: Warnings,
+}
+
+/// What the group knows of one member.
+struct MemberState {
+    signal: Arc<Signal>,
+    /// The time of the latest reply of the primary for which the member awaits reports.
+    uncovered_reply_at: Option<Instant>,
 }
 
 /// Tells a member that the view has changed.
@@ -55,23 +60,21 @@ pub(crate) struct Member {
 }
 
 impl Group {
-    /// Makes a group, and returns its first member.
+    /// Makes a group, and returns it with its first member.
     pub(super) fn start(
         name: Arc<str>,
         runtime: Option<Box<dyn Any + Send + Sync>>,
         machine: SentinelMachine,
     ) -> (Arc<Self>, Member) {
         let signal = Arc::<Signal>::default();
-        let members = vec![(Arc::clone(&signal), None)];
         let state = GroupState {
             machine,
             view: View::default(),
-            members,
+            members: vec![MemberState::new(&signal)],
             is_over: false,
-            wait_refusal: None,
-            warned: None,
-            has_named_permission: false,
+            warnings: Warnings::default(),
         };
+
         let group = Arc::new(Self {
             name,
             runtime,
@@ -83,14 +86,19 @@ impl Group {
 
     /// Adds a member, unless the task is over.
     pub(super) fn join(self: Arc<Self>) -> Option<Member> {
+        let mut state = lock(&self.state);
+        if state.is_over {
+            return None;
+        }
+
+        // The group has a view already, which the new member has yet to read.
         let signal = Arc::new(Signal {
             is_set: AtomicBool::new(true),
             ..Signal::default()
         });
-        Some(lock(&self.state))
-            .filter(|state| !state.is_over)?
-            .members
-            .push((Arc::clone(&signal), None));
+        state.members.push(MemberState::new(&signal));
+        drop(state);
+
         Some(Member {
             group: self,
             signal,
@@ -102,91 +110,74 @@ impl Group {
         groups.iter().filter_map(Weak::upgrade)
     }
 
-    /// Uses the machine in a way that does not change the view.
-    pub(super) fn with<T>(&self, read: impl FnOnce(&mut SentinelMachine) -> T) -> T {
-        read(&mut lock(&self.state).machine)
+    /// Returns the name of the node, for logs.
+    pub(super) fn name(&self) -> &str {
+        &self.name
     }
 
-    /// Passes an input to the machine, and wakes the task and the members that it concerns. Idle members are not woken for
-    /// the queries of busy ones.
+    /// Returns what identifies the runtime of the group, if that has this type.
+    pub(super) fn runtime<T: Any>(&self) -> Option<&T> {
+        self.runtime.as_ref()?.downcast_ref()
+    }
+
+    /// Registers the waker of the group's task.
+    pub(super) fn register_task(&self, waker: &Waker) {
+        self.task.register(waker);
+    }
+
+    /// Reads from the machine, under the lock.
+    pub(super) fn read<T>(&self, read: impl FnOnce(&SentinelMachine) -> T) -> T {
+        read(&lock(&self.state).machine)
+    }
+
+    /// Notes that a query is being sent to a sentinel, and returns what it asks for.
+    pub(super) fn begin_query(&self, now: Instant, key: usize) -> Query {
+        lock(&self.state).machine.begin_query(now, key)
+    }
+
+    /// Makes the task ask a sentinel that has published an event.
+    pub(super) fn on_event(&self, key: usize) {
+        lock(&self.state).machine.on_event(key);
+        self.task.wake();
+    }
+
+    /// Updates the view and the warnings without an input to the machine.
+    pub(super) fn refresh(&self, now: Instant) {
+        self.input(now, |_| ());
+    }
+
+    /// Passes an input to the machine, and wakes the task and the members that it concerns.
     pub(super) fn input(&self, now: Instant, input: impl FnOnce(&mut SentinelMachine)) {
         let mut guard = lock(&self.state);
-        let GroupState {
-            machine,
-            view,
-            members,
-            ..
-        } = &mut *guard;
-        input(machine);
-        let next = machine.view(now);
-        let is_news = (
-            &next.verdict,
-            next.term,
-            next.is_reconfiguring,
-            next.is_complete,
-            &next.fallback,
-        ) != (
-            &view.verdict,
-            view.term,
-            view.is_reconfiguring,
-            view.is_complete,
-            &view.fallback,
-        );
-        let mut woken = Vec::new();
-        for (signal, needed) in members.iter() {
-            if is_news || (needed.is_some() && next.vouched_until != view.vouched_until) {
-                woken.push(Arc::clone(signal));
-            }
-        }
-        *view = next;
-        let is_unsafe = guard.wait_refusal.is_some() || guard.machine.roster.refusal().is_some();
-        let warned = guard
-            .machine
-            .roster
-            .lacks_sentinels()
-            .map_or(guard.warned, |it| it.then_some(is_unsafe));
-        let missing = (mem::replace(&mut guard.warned, warned) != warned).then(|| guard.missing());
-        let is_first = is_unsafe && !mem::replace(&mut guard.has_named_permission, true);
-        let refusal = (is_first && warned != Some(true))
-            .then(|| guard.refusal())
-            .flatten();
+        let state = &mut *guard;
+        input(&mut state.machine);
+        let concerned = state.update_view(now);
+        let warnings = state.warnings.update(state.machine.roster());
         drop(guard);
-        if let Some(cause) = refusal {
-            warn!(
-                target: log_target::SENTINELS, node = %self.name, %cause,
-                "cannot ask the replicas, so a planned failover is safe only while all sentinels reply"
-            );
+
+        // Subscribers and wakers run foreign code, so they are called without the lock.
+        for warning in warnings {
+            warning.log(&self.name);
         }
-        match missing {
-            Some(Some(cause)) if is_unsafe => {
-                warn!(
-                    target: log_target::SENTINELS, node = %self.name, %cause,
-                    "cannot ask all sentinels, so a planned failover can give two holders"
-                );
-            }
-            Some(Some(cause)) => warn!(
-                target: log_target::SENTINELS, node = %self.name, %cause,
-                "cannot ask all sentinels, so the replicas must confirm each call"
-            ),
-            Some(None) => {
-                warn!(target: log_target::SENTINELS, node = %self.name, "all sentinels can be asked again");
-            }
-            None => {}
+        for signal in &concerned {
+            signal.set();
         }
-        woken.iter().for_each(|signal| signal.set());
         self.task.wake();
     }
 
     /// Says which sentinels cannot be asked.
     pub(super) fn missing(&self) -> Option<Cause> {
-        Some(lock(&self.state))
-            .filter(|state| !state.is_over)?
-            .missing()
+        let state = lock(&self.state);
+        if state.is_over {
+            return None;
+        }
+        state.warnings.missing(state.machine.roster())
     }
 
     /// Says which permission is missing to ask the replicas.
     pub(super) fn refusal(&self) -> Option<Cause> {
-        lock(&self.state).refusal()
+        let state = lock(&self.state);
+        state.warnings.refusal(state.machine.roster())
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -199,7 +190,10 @@ impl Group {
         state.is_over = true;
         let members = mem::take(&mut state.members);
         drop(state);
-        members.iter().for_each(|(signal, _)| signal.set());
+
+        for member in &members {
+            member.signal.set();
+        }
     }
 }
 
@@ -218,25 +212,33 @@ impl Member {
         poll_fn(|cx| self.poll_change(cx.waker())).await;
     }
 
-    /// Returns the present view, or `None` if the runtime of the group has stopped.
+    /// Returns the present view, or `None` if the runtime of the group has stopped. Once a view
+    /// covers all replies of this member, further reports do not wake it.
     pub(crate) fn view(&self, now: Instant) -> Option<View> {
-        let mut state = Some(lock(&self.group.state)).filter(|state| !state.is_over)?;
-        let view = state.machine.view(now);
-        if let Some(needed) = state.needed_by(&self.signal) {
-            needed.take_if(|needed| Some(*needed) <= view.vouched_until);
+        let mut state = lock(&self.group.state);
+        if state.is_over {
+            return None;
+        }
+
+        let view = state.machine.update_view(now);
+        if let Some(until) = view.vouched_until
+            && let Some(member) = state.member_mut(&self.signal)
+        {
+            member.on_covered(until);
         }
         Some(view)
     }
 
-    /// Asks for evidence for a reply of the primary that was read at this time, or is expected then. The view changes when
-    /// that has come.
+    /// Asks for reports that cover a reply of the primary that was read at this time, or is
+    /// expected then. The view changes when they have come.
     pub(crate) fn cover(&self, now: Instant, reply_at: Instant) {
         let mut state = lock(&self.group.state);
         state.machine.cover(now, reply_at);
-        if let Some(needed) = state.needed_by(&self.signal) {
-            *needed = Some(reply_at).max(*needed);
+        if let Some(member) = state.member_mut(&self.signal) {
+            member.await_cover(reply_at);
         }
         drop(state);
+
         self.group.task.wake();
     }
 
@@ -248,8 +250,8 @@ impl Member {
 
     /// Notes that the primary refuses `WAIT`, or accepts it again.
     pub(crate) fn on_wait_refused(&self, now: Instant, refusal: Option<Cause>) {
-        lock(&self.group.state).wait_refusal = refusal;
-        self.group.input(now, |_| ());
+        lock(&self.group.state).warnings.set_wait_refusal(refusal);
+        self.group.refresh(now);
     }
 
     /// Notes that the primary has this replica online.
@@ -268,43 +270,60 @@ impl Drop for Member {
         let mut state = lock(&self.group.state);
         state
             .members
-            .retain(|(signal, _)| !Arc::ptr_eq(signal, &self.signal));
-        state.is_over |= state.members.is_empty();
+            .retain(|member| !Arc::ptr_eq(&member.signal, &self.signal));
+        if state.members.is_empty() {
+            state.is_over = true;
+        }
         drop(state);
+
         self.group.task.wake();
     }
 }
 
 impl GroupState {
-    /// Says which sentinels cannot be asked. If the replicas cannot be asked either, the cause has that problem.
-    fn missing(&self) -> Option<Cause> {
-        let missing = self.machine.roster.missing()?;
-        Some(match self.refusal() {
-            Some(refusal) => missing
-                .and(format!("; {}", refusal.brief()))
-                .with_problem(refusal.problem()),
-            None => missing,
-        })
+    /// Stores the next view, and returns the signals of the members that it concerns.
+    fn update_view(&mut self, now: Instant) -> Vec<Arc<Signal>> {
+        let next = self.machine.update_view(now);
+        let concerns_all = concerns_all_members(&self.view, &next);
+        let has_cover_changed = next.vouched_until != self.view.vouched_until;
+        self.view = next;
+
+        // Idle members are not woken for the queries of busy ones.
+        let mut concerned = Vec::new();
+        for member in &self.members {
+            let awaits_cover = member.uncovered_reply_at.is_some();
+            if concerns_all || (awaits_cover && has_cover_changed) {
+                concerned.push(Arc::clone(&member.signal));
+            }
+        }
+        concerned
     }
 
-    fn refusal(&self) -> Option<Cause> {
-        let refusal = self
-            .machine
-            .roster
-            .refusal()
-            .or(self.wait_refusal.as_ref())?;
-        Some(
-            refusal.clone().and(
-                ": the user needs +wait on the servers, and +sentinel|replicas on the sentinels",
-            ),
-        )
-    }
-
-    fn needed_by(&mut self, member: &Arc<Signal>) -> Option<&mut Option<Instant>> {
+    fn member_mut(&mut self, signal: &Arc<Signal>) -> Option<&mut MemberState> {
         self.members
             .iter_mut()
-            .find(|(signal, _)| Arc::ptr_eq(signal, member))
-            .map(|(_, needed)| needed)
+            .find(|member| Arc::ptr_eq(&member.signal, signal))
+    }
+}
+
+impl MemberState {
+    fn new(signal: &Arc<Signal>) -> Self {
+        Self {
+            signal: Arc::clone(signal),
+            uncovered_reply_at: None,
+        }
+    }
+
+    fn await_cover(&mut self, reply_at: Instant) {
+        if self.uncovered_reply_at.is_none_or(|at| at < reply_at) {
+            self.uncovered_reply_at = Some(reply_at);
+        }
+    }
+
+    fn on_covered(&mut self, until: Instant) {
+        if self.uncovered_reply_at.is_some_and(|at| at <= until) {
+            self.uncovered_reply_at = None;
+        }
     }
 }
 
@@ -313,4 +332,12 @@ impl Signal {
         self.is_set.store(true, Ordering::Release);
         self.waker.wake();
     }
+}
+
+/// Returns whether a view has changed in a way that idle members must know too.
+fn concerns_all_members(last: &View, next: &View) -> bool {
+    let is_other_term = next.verdict != last.verdict || next.term != last.term;
+    let needs_other_evidence =
+        next.is_complete != last.is_complete || next.fallback != last.fallback;
+    is_other_term || needs_other_evidence || next.is_reconfiguring != last.is_reconfiguring
 }

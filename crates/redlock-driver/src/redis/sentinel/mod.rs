@@ -1,15 +1,17 @@
 //! Finds a primary by asking all of its sentinels at the same time.
 //!
-//! What a node does with its requests during a failover is a rule of its machine: see `rules/failover.rs`.
+//! What a node does with its requests during a failover is a rule of its machine: see
+//! `rules/failover.rs`.
 //!
-//! The `redis` crate has a sentinel client too. But it believes the first sentinel that replies, does not listen to
-//! events, and opens connections itself, on the runtime that it detects.
+//! The `redis` crate has a sentinel client too. But it believes the first sentinel that replies,
+//! does not listen to events, and opens connections itself, on the runtime that it detects.
 
 mod group;
 mod queries;
 mod replies;
 mod rules;
 mod task;
+mod warnings;
 
 use std::any::Any;
 use std::fmt;
@@ -52,11 +54,12 @@ struct SentinelsInner {
 }
 
 impl Sentinels {
-    /// Makes a group of sentinels that know their primary as `service`. Connections to it have the settings of
-    /// `primary`, except host and port. Does no I/O.
+    /// Makes a group of sentinels that know their primary as `service`. Connections to it have the
+    /// settings of `primary`, except host and port. Does no I/O.
     ///
     /// # Errors
-    /// [`ConfigError::InvalidNode`] without a sentinel or a name, and for a `primary` that is a Unix socket.
+    /// [`ConfigError::InvalidNode`] without a sentinel or a name, and for a `primary` that is a
+    /// Unix socket.
     pub(crate) fn new(
         service: &str,
         sentinels: Vec<Server>,
@@ -67,6 +70,7 @@ impl Sentinels {
             node: service.into(),
             reason: reason.into(),
         };
+
         if service.is_empty() {
             return Err(invalid(
                 "the name by which the sentinels know the primary is empty",
@@ -83,18 +87,19 @@ impl Sentinels {
                 ));
             }
         }
-        let (service, last_named, groups) = (service.into(), Mutex::default(), Mutex::default());
+
         Ok(Self(Arc::new(SentinelsInner {
-            service,
+            service: service.into(),
             sentinels,
             primary,
             shares_login,
-            last_named,
-            groups,
+            last_named: Mutex::default(),
+            groups: Mutex::default(),
         })))
     }
 
-    /// The name for logs: `service@host:port,host:port`. It does not depend on the order of the sentinels.
+    /// The name for logs: `service@host:port,host:port`. It does not depend on the order of the
+    /// sentinels.
     pub(crate) fn name(&self) -> Arc<str> {
         let mut sentinels: Vec<_> = self
             .0
@@ -107,30 +112,42 @@ impl Sentinels {
         printable(&format!("{}@{}", self.0.service, sentinels.join(","))).into()
     }
 
-    /// Returns a member of the group that follows the sentinels on the runtime that is running here. Starts that group if
-    /// there is none.
+    /// Returns a member of the group that follows the sentinels on the runtime that is running
+    /// here. Starts that group if there is none.
     pub(crate) fn join<R: Connect>(&self, runtime: &R) -> Member {
         let mut groups = lock(&self.0.groups);
         if let Some(member) = Self::groups_here(&groups, runtime).find_map(Group::join) {
             return member;
         }
+
         let names = self.0.sentinels.iter().map(|it| node_name(it.client()));
         let machine = SentinelMachine::new(&self.0.service, names);
         let here = runtime
             .here()
             .map(|here| Box::new(here) as Box<dyn Any + Send + Sync>);
         let (group, member) = Group::start(self.name(), here, machine);
+
         groups.retain(|group| group.strong_count() > 0);
         groups.push(Arc::downgrade(&group));
         drop(groups);
-        let (sentinels, on, ended) = (self.clone(), runtime.clone(), Arc::clone(&group));
-        // A runtime that stops drops the task, also before it has run.
-        let running = OnDrop::new(move || ended.end());
-        let _ = fork::spawn(runtime, async move {
-            task::follow(&on, &sentinels, &group).await;
-            drop(running);
-        });
+
+        self.spawn_task(runtime, group);
         member
+    }
+
+    /// Starts the task that follows the sentinels for a group. The group ends with it.
+    fn spawn_task<R: Connect>(&self, runtime: &R, group: Arc<Group>) {
+        let sentinels = self.clone();
+        let task_runtime = runtime.clone();
+
+        // A runtime that stops drops the task, also before it has run.
+        let guarded_group = Arc::clone(&group);
+        let end_guard = OnDrop::new(move || guarded_group.end());
+
+        let _ = fork::spawn(runtime, async move {
+            task::follow(&task_runtime, &sentinels, &group).await;
+            drop(end_guard);
+        });
     }
 
     /// Says which sentinels cannot be asked, and why.
@@ -152,8 +169,9 @@ impl Sentinels {
         lock(&self.0.last_named).clone()
     }
 
-    /// Connects to the primary. With `pushes`, the connection passes on the primary's push messages, and waits for the end of
-    /// a failover. Without, it may be used for writes, so all sentinels are asked first, and this fails during a failover.
+    /// Connects to the primary. With `pushes`, the connection passes on the primary's push
+    /// messages, and waits for the end of a failover. Without, it may be used for writes, so all
+    /// sentinels are asked first, and this fails during a failover.
     pub(super) async fn connect<R: Connect>(
         &self,
         runtime: &R,
@@ -161,10 +179,13 @@ impl Sentinels {
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
         if pushes.is_none() && attempt.is_first() {
-            // The last primary is forgotten, so that a timeout of the sentinels does not name it as the cause.
+            // The last primary is forgotten, so that a timeout of the sentinels does not name it as
+            // the cause.
             *lock(&self.0.last_named) = None;
         }
-        let (member, deadline) = (self.join(runtime), attempt.deadline);
+
+        let member = self.join(runtime);
+        let deadline = attempt.deadline;
         let view = match pushes {
             None => fresh_view(runtime, &member, deadline).await,
             Some(_) => {
@@ -173,21 +194,25 @@ impl Sentinels {
                 wait_for_view(runtime, &member, deadline, is_final).await
             }
         };
+
         let primary = match view.verdict {
             Verdict::Primary(primary) => primary,
             Verdict::Failover => return Err(failover_cause(CauseKind::Unreachable)),
             Verdict::Undecided | Verdict::NoSentinel => {
-                return Err(member.group().with(|it| it.roster.explain()));
+                return Err(member.group().read(|it| it.roster().explain()));
             }
         };
+
         let failure = match self.connect_to(runtime, &primary, attempt, pushes).await {
             Ok(connection) => return Ok(connection),
             Err(cause) => cause,
         };
-        match member
+
+        // The sentinel with the highest epoch may name a server that is gone.
+        let of_majority = member
             .group()
-            .with(|machine| machine.majority_against(&primary).cloned())
-        {
+            .read(|machine| machine.majority_against(&primary).cloned());
+        match of_majority {
             Some(other) => self.connect_to(runtime, &other, attempt, pushes).await,
             None => Err(failure),
         }
@@ -201,14 +226,11 @@ impl Sentinels {
         attempt: &Attempt,
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
-        let SentinelsInner {
-            sentinels,
-            primary: settings,
-            ..
-        } = &*self.0;
+        let settings = self.settings();
         let server = settings.announced(&primary.host, primary.port, self.hosts())?;
         let name = node_name(server.client());
         *lock(&self.0.last_named) = Some(Arc::clone(&name));
+
         let connect = async {
             let connection = server.connect(runtime, attempt, pushes).await?;
             match checked(connection.call(cmd("ROLE")).await, &server)? {
@@ -220,19 +242,22 @@ impl Sentinels {
             }
         };
         let connected = timeout::timeout_at(runtime, attempt.deadline, connect).await;
-        connected
-            .unwrap_or_else(|| Err(no_connection()))
-            .map_err(|cause| {
-                let may_need_tls = sentinels.iter().any(|sentinel| is_tls(sentinel.client()))
-                    && !is_tls(server.client())
-                    && cause.kind() != CauseKind::Server;
-                cause
-                    .at(Party::Primary, &name)
-                    .and(if may_need_tls { NO_TLS } else { "" })
-            })
+        let cause = match connected {
+            Some(Ok(connection)) => return Ok(connection),
+            Some(Err(cause)) => cause,
+            None => no_connection(),
+        };
+
+        // A server that has replied with an error understands us without TLS.
+        let sentinels_use_tls = self.0.sentinels.iter().any(|it| is_tls(it.client()));
+        let has_replied = cause.kind() == CauseKind::Server;
+        let may_need_tls = sentinels_use_tls && !is_tls(server.client()) && !has_replied;
+        let advice = if may_need_tls { NO_TLS } else { "" };
+        Err(cause.at(Party::Primary, &name).and(advice))
     }
 
-    /// Asks all sentinels. Fails if some of them reply, and others cannot be asked, or if the user may not ask the replicas.
+    /// Asks all sentinels. Fails if some of them reply, and others cannot be asked, or if the user
+    /// may not ask the replicas.
     pub(crate) async fn check(
         &self,
         runtime: &impl Connect,
@@ -240,19 +265,19 @@ impl Sentinels {
     ) -> Result<(), Cause> {
         let member = self.join(runtime);
         fresh_view(runtime, &member, deadline).await;
+
+        // Find out whether the user may send `WAIT`. The caller reports a primary that cannot be
+        // reached.
         let connect = |attempt| async move { self.connect(runtime, &attempt, None).await };
-        // The caller reports a primary that cannot be reached.
         if let Ok(primary) = within(runtime, Duration::ZERO, &Progress::default(), connect).await {
-            let reply = checked(
-                primary.call(cmd("WAIT").arg(0).arg(1).to_owned()).await,
-                &self.0.primary,
-            );
-            member.on_wait_refused(runtime.now(), reply.err().filter(is_refusal));
+            let reply = primary.call(cmd("WAIT").arg(0).arg(1).to_owned()).await;
+            let refusal = checked(reply, &self.0.primary).err().filter(is_refusal);
+            member.on_wait_refused(runtime.now(), refusal);
         }
 
         let group = member.group();
         if let Some(missing) = group.missing() {
-            return Err(match group.with(|it| it.stale_entries_warning()) {
+            return Err(match group.read(SentinelMachine::stale_entries_warning) {
                 Some(warning) => missing.and(format!("; {warning}")),
                 None => missing,
             });
@@ -260,27 +285,22 @@ impl Sentinels {
         group.refusal().map_or(Ok(()), Err)
     }
 
-    /// Returns how long the primary may be silent until most sentinels consider it down, while they are followed.
+    /// Returns how long the primary may be silent until most sentinels consider it down, while they
+    /// are followed.
     pub(crate) fn down_after(&self) -> Option<Duration> {
-        let reported = |it: &mut SentinelMachine| -> Vec<_> {
-            it.roster
-                .sentinels
-                .iter()
-                .filter_map(|it| Some(it.report()?.down_after))
-                .collect()
-        };
-        let mut times = Group::all(&lock(&self.0.groups)).last()?.with(reported);
-        times.sort_unstable();
-        times.get(times.len() / 2).copied()
+        let groups = lock(&self.0.groups);
+        let group = Group::all(&groups).last()?;
+        group.read(|machine| machine.roster().down_after())
     }
 
     /// Says for each sentinel why it has not named a primary.
     pub(crate) fn explain(&self, runtime: &impl Runtime) -> Option<Cause> {
         let group = Self::groups_here(&lock(&self.0.groups), runtime).last()?;
-        Some(group.with(|machine| machine.roster.explain()))
+        Some(group.read(|machine| machine.roster().explain()))
     }
 
-    /// Returns the hosts of the URL. The certificate of a server that they name may be for one of them.
+    /// Returns the hosts of the URL. The certificate of a server that they name may be for one of
+    /// them.
     fn hosts(&self) -> impl Iterator<Item = &str> {
         self.0
             .sentinels
@@ -293,23 +313,28 @@ impl Sentinels {
             })
     }
 
+    /// Returns the groups of the runtime that is running here.
     fn groups_here(
         groups: &[Weak<Group>],
         runtime: &impl Runtime,
     ) -> impl Iterator<Item = Arc<Group>> {
         let here = runtime.here();
-        Group::all(groups)
-            .filter(move |it| it.runtime.as_ref().and_then(|it| it.downcast_ref()) == here.as_ref())
+        Group::all(groups).filter(move |it| it.runtime() == here.as_ref())
     }
 }
 
-/// Returns a view for which all sentinels were asked, or have failed, unless a failover is under way.
+/// Returns a view for which all sentinels were asked, or have failed, unless a failover is under
+/// way.
 async fn fresh_view(runtime: &impl Runtime, member: &Member, deadline: Instant) -> View {
     let now = runtime.now();
     member.cover(now, now);
-    let is_final = |view: &View| {
-        view.verdict == Verdict::Failover
-            || (view.verdict != Verdict::Undecided && Some(now) <= view.vouched_until)
+
+    let is_final = |view: &View| match view.verdict {
+        Verdict::Failover => true,
+        Verdict::Undecided => false,
+        Verdict::Primary(_) | Verdict::NoSentinel => {
+            view.vouched_until.is_some_and(|until| now <= until)
+        }
     };
     wait_for_view(runtime, member, deadline, is_final).await
 }
@@ -323,13 +348,15 @@ async fn wait_for_view(
 ) -> View {
     loop {
         let Some(view) = member.view(runtime.now()) else {
+            // The runtime of the group has stopped.
             return View::default();
         };
-        if is_final(&view)
-            || timeout::timeout_at(runtime, deadline, member.changed())
-                .await
-                .is_none()
-        {
+        if is_final(&view) {
+            return view;
+        }
+
+        let changed = timeout::timeout_at(runtime, deadline, member.changed()).await;
+        if changed.is_none() {
             return view;
         }
     }

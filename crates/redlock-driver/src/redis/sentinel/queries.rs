@@ -9,7 +9,7 @@ use redlock_core::{Cause, CauseKind, Instant, Problem};
 use super::Sentinels;
 use super::replies::{CachedInfo, Instance, announced_replicas, unannounced_replicas};
 use super::rules::replicas::ListedReplica;
-use super::rules::{FailoverStage, Listing, Primary, Query, SentinelReport};
+use super::rules::{FailoverStage, Listing, PeerQuery, Primary, Query, QueryReply, SentinelReport};
 use crate::redis::codec::is_refusal;
 use crate::redis::connect::dial::Attempt;
 use crate::redis::connect::server::Server;
@@ -27,14 +27,14 @@ pub(super) struct SentinelConnection<C> {
 pub(super) struct FirstReport {
     pub(super) dialled_at: Instant,
     pub(super) asked_at: Instant,
-    pub(super) reply: (SentinelReport, Option<Listing>),
+    pub(super) reply: QueryReply,
     /// The sentinel has refused a command that a login may allow.
     wants_login: bool,
 }
 
 impl Sentinels {
-    /// Connects to a sentinel, and asks it for the primary and the other sentinels. It subscribes to the events of failovers
-    /// first, if the sentinel allows that.
+    /// Connects to a sentinel, and asks it for the primary and the other sentinels. It subscribes
+    /// to the events of failovers first, if the sentinel allows that.
     pub(super) async fn open<R: Connect>(
         &self,
         runtime: &R,
@@ -42,31 +42,42 @@ impl Sentinels {
         attempt: &Attempt,
         pushes: &PushSender,
     ) -> Result<(SentinelConnection<R::Connection>, FirstReport), Cause> {
-        let (info, primary) = (sentinel.client().get_connection_info(), &self.0.primary);
         let first = Box::pin(self.open_as(runtime, sentinel.clone(), attempt, pushes)).await;
-        let may_log_in = self.0.shares_login && info.redis_settings().password().is_none();
-        if !may_log_in
-            || !first
-                .as_ref()
-                .map_or_else(wants_login, |(_, first)| first.wants_login)
-        {
+
+        // A sentinel that wants a login, and has none of its own, gets that of the primary.
+        let settings = sentinel.client().get_connection_info().redis_settings();
+        let may_log_in = self.0.shares_login && settings.password().is_none();
+        let needs_login = match &first {
+            Ok((_, report)) => report.wants_login,
+            Err(cause) => wants_login(cause),
+        };
+        if !may_log_in || !needs_login {
             return first;
         }
-        let login = primary
-            .client()
-            .get_connection_info()
-            .redis_settings()
-            .clone()
-            .set_db(0);
-        let client = Client::open(info.clone().set_redis_settings(login));
-        let sentinel = primary.at(client.map_err(|error| primary.explain(&error))?);
+
+        let sentinel = self.with_login_of_primary(sentinel)?;
         match Box::pin(self.open_as(runtime, sentinel, attempt, pushes)).await {
+            // A connection with few permissions is better than none.
             Err(_) if first.is_ok() => first,
             Err(cause) if cause.kind() == CauseKind::Rejected => Err(cause.and(OWN_PASSWORD)),
             second => second,
         }
     }
 
+    /// Returns the address of a sentinel with the credentials of the primary.
+    fn with_login_of_primary(&self, sentinel: &Server) -> Result<Server, Cause> {
+        let primary = &self.0.primary;
+        let settings = primary.client().get_connection_info().redis_settings();
+        // Sentinels have no `SELECT`.
+        let login = settings.clone().set_db(0);
+
+        let address = sentinel.client().get_connection_info().clone();
+        let client = Client::open(address.set_redis_settings(login))
+            .map_err(|error| primary.explain(&error))?;
+        Ok(primary.at(client))
+    }
+
+    /// Connects with the login that `server` has, subscribes, and gets the first report.
     async fn open_as<R: Connect>(
         &self,
         runtime: &R,
@@ -84,120 +95,100 @@ impl Sentinels {
             }
             Err(cause) => return Err(cause),
         };
-        let (mut opened, asked_at) = (
-            SentinelConnection {
-                connection,
-                server,
-                is_subscribed,
-            },
-            runtime.now(),
-        );
+        let mut opened = SentinelConnection {
+            connection,
+            server,
+            is_subscribed,
+        };
+
         // The `redis` crate expects one reply to a command, so each channel has its own.
-        let channels = CHANNELS.iter().filter(|_| is_subscribed);
+        let asked_at = runtime.now();
+        let channels: &[&str] = if is_subscribed { &CHANNELS } else { &[] };
         let subscribe = |channel| {
             opened
                 .connection
                 .call(cmd("SUBSCRIBE").arg(channel).to_owned())
         };
-        let (subscribed, reply) = join(
-            join_all(channels.map(subscribe)),
-            self.ask(&opened, Query::ALL),
-        )
-        .await;
-        let (refusal, reply) = (
-            subscribed
-                .into_iter()
-                .find_map(|it| checked(it, &opened.server).err()),
-            reply?,
-        );
-        opened.is_subscribed &= refusal.is_none();
-        let not_listed = reply
-            .1
-            .as_ref()
-            .and_then(|listing| listing.peers.as_ref().err());
-        let no_replicas = reply
-            .0
-            .replicas
-            .as_ref()
-            .and_then(|list| list.as_ref().err());
-        let wants_login = refusal
-            .iter()
-            .chain(not_listed)
-            .chain(no_replicas)
-            .any(wants_login);
-        Ok((
-            opened,
-            FirstReport {
-                dialled_at,
-                asked_at,
-                reply,
-                wants_login,
-            },
-        ))
+        let subscriptions = join_all(channels.iter().map(subscribe));
+        let (subscribed, reply) = join(subscriptions, self.ask(&opened, Query::ALL)).await;
+
+        let refusal = subscribed
+            .into_iter()
+            .find_map(|it| checked(it, &opened.server).err());
+        if refusal.is_some() {
+            opened.is_subscribed = false;
+        }
+
+        let reply = reply?;
+        let wants_login = refusal.as_ref().is_some_and(wants_login) || lists_want_login(&reply);
+        let first = FirstReport {
+            dialled_at,
+            asked_at,
+            reply,
+            wants_login,
+        };
+        Ok((opened, first))
     }
 
     /// Asks a sentinel for the primary, and for the lists of a query.
     pub(super) async fn ask(
         &self,
         sentinel: &SentinelConnection<impl Connection>,
-        Query {
-            listed,
-            has_replicas,
-        }: Query,
-    ) -> Result<(SentinelReport, Option<Listing>), Cause> {
-        let Some(listed) = listed else {
-            let (report, listing) =
-                join(self.report(sentinel, has_replicas), self.list(sentinel)).await;
-            return Ok((report?, Some(listing)));
-        };
-        let report = self.report(sentinel, has_replicas).await?;
-        let listing = if report.sentinels == listed {
-            None
-        } else {
-            Some(self.list(sentinel).await)
-        };
-        Ok((report, listing))
+        query: Query,
+    ) -> Result<QueryReply, Cause> {
+        match query.peers {
+            PeerQuery::Always => {
+                let report = self.report(sentinel, query.has_replicas);
+                let (report, listing) = join(report, self.list(sentinel)).await;
+                Ok(QueryReply {
+                    report: report?,
+                    listing: Some(listing),
+                })
+            }
+            PeerQuery::UnlessCountIs(count) => {
+                let report = self.report(sentinel, query.has_replicas).await?;
+                let listing = if report.sentinels == count {
+                    None
+                } else {
+                    Some(self.list(sentinel).await)
+                };
+                Ok(QueryReply { report, listing })
+            }
+        }
     }
 
+    /// Asks a sentinel for the state of the primary, and with `has_replicas` for its replicas, in
+    /// one round trip.
     async fn report(
         &self,
         sentinel: &SentinelConnection<impl Connection>,
         has_replicas: bool,
     ) -> Result<SentinelReport, Cause> {
         let service = &*self.0.service;
-        let unknown = || Problem::UnknownService.cause().and(format!(" {service}"));
         let list = async {
-            if has_replicas {
-                Some(
-                    sentinel
-                        .query::<Vec<Instance>>(&["REPLICAS", service])
-                        .await,
-                )
-            } else {
-                None
+            if !has_replicas {
+                return None;
             }
+            let words = ["REPLICAS", service];
+            Some(sentinel.query::<Vec<Instance>>(&words).await)
         };
         let (state, list) = join(sentinel.query(&["MASTER", service]), list).await;
-        let state: Instance = state.map_err(|cause| match cause.problem() {
-            Problem::UnknownService => unknown(),
-            Problem::UnknownCommand => cause
-                .restated(CauseKind::Rejected, cause.brief() + NO_SENTINEL)
-                .with_problem(Problem::WrongUrl),
-            _ => cause,
-        })?;
+        let state: Instance = state.map_err(|cause| self.explain_failed_report(cause))?;
         let stage = state.failover_stage();
 
         // Until the end of its failover, the leader has the new epoch beside the old address.
-        let (host, port) = match state.address().filter(|_| stage != FailoverStage::Promoted) {
-            Some(address) => address,
-            None => sentinel
-                .query::<Option<_>>(&["GET-MASTER-ADDR-BY-NAME", service])
-                .await?
-                .ok_or_else(unknown)?,
+        let (host, port) = match state.address() {
+            Some(address) if stage != FailoverStage::Promoted => address,
+            _ => {
+                let words = ["GET-MASTER-ADDR-BY-NAME", service];
+                let address: Option<_> = sentinel.query(&words).await?;
+                address.ok_or_else(|| self.unknown_service())?
+            }
         };
 
         let epoch = state.number("config-epoch").unwrap_or(0);
         let promoted_for = if epoch == 0 {
+            // There has been no failover.
             None
         } else if stage == FailoverStage::Promoted {
             Some(Duration::ZERO)
@@ -210,6 +201,7 @@ impl Sentinels {
         let replicas = match list {
             None => None,
             Some(Ok(list)) => Some(Ok(self.all_replicas(sentinel, &state, &list).await)),
+            // Without the permission for the list, the rest of the report is still of use.
             Some(Err(cause)) if is_refusal(&cause) => Some(Err(cause)),
             Some(Err(cause)) => return Err(cause),
         };
@@ -228,6 +220,22 @@ impl Sentinels {
             promoted_for,
             down_after: state.duration("down-after-milliseconds"),
         })
+    }
+
+    /// Adds to a failure of `SENTINEL MASTER` what is wrong in the URL.
+    fn explain_failed_report(&self, cause: Cause) -> Cause {
+        match cause.problem() {
+            Problem::UnknownService => self.unknown_service(),
+            Problem::UnknownCommand => cause
+                .restated(CauseKind::Rejected, cause.brief() + NO_SENTINEL)
+                .with_problem(Problem::WrongUrl),
+            _ => cause,
+        }
+    }
+
+    fn unknown_service(&self) -> Cause {
+        let service = &self.0.service;
+        Problem::UnknownService.cause().and(format!(" {service}"))
     }
 
     /// Returns the replicas that a sentinel has listed, and those that it only counts.
@@ -252,6 +260,7 @@ impl Sentinels {
         replicas
     }
 
+    /// Asks a sentinel for its id and for the other sentinels.
     async fn list(&self, sentinel: &SentinelConnection<impl Connection>) -> Listing {
         let others = ["SENTINELS", &*self.0.service];
         let (id, peers) = join(
@@ -268,30 +277,40 @@ impl Sentinels {
 }
 
 impl<C: Connection> SentinelConnection<C> {
+    /// Sends a subcommand of `SENTINEL`, and parses its reply.
     async fn query<T: FromRedisValue>(&self, words: &[&str]) -> Result<T, Cause> {
-        let reply = checked(
-            self.connection
-                .call(cmd("SENTINEL").arg(words).to_owned())
-                .await,
-            &self.server,
-        )?;
+        let command = cmd("SENTINEL").arg(words).to_owned();
+        let reply = checked(self.connection.call(command).await, &self.server)?;
         redis::from_redis_value(reply).map_err(|_| Cause::new(CauseKind::UnexpectedReply))
     }
 }
 
-/// Whether a push message says that the connection is closed, or that a failover of this primary begins or ends.
-pub(super) fn is_news(message: &PushInfo, service: &str) -> bool {
+/// Whether a push message says that the connection is closed, or that a failover of this primary
+/// begins or ends.
+pub(super) fn needs_query(message: &PushInfo, service: &str) -> bool {
     match (&message.kind, &message.data[..]) {
         (PushKind::Disconnection, _) => true,
         (PushKind::Message, [Value::BulkString(channel), Value::BulkString(text)]) => {
             // `+switch-master NAME ...`, and `+elected-leader master NAME ...`.
-            let name = text
-                .split(|byte| *byte == b' ')
-                .nth(usize::from(channel != SWITCH.as_bytes()));
+            let name_index = match channel.as_slice() {
+                b"+switch-master" => 0,
+                _ => 1,
+            };
+            let name = text.split(|byte| *byte == b' ').nth(name_index);
             name == Some(service.as_bytes())
         }
         _ => false,
     }
+}
+
+/// Returns whether the sentinel has refused a list that a login may allow.
+fn lists_want_login(reply: &QueryReply) -> bool {
+    if let Some(listing) = &reply.listing
+        && listing.peers.as_ref().is_err_and(wants_login)
+    {
+        return true;
+    }
+    matches!(&reply.report.replicas, Some(Err(cause)) if wants_login(cause))
 }
 
 fn wants_login(cause: &Cause) -> bool {
@@ -306,9 +325,7 @@ pub(super) fn checked(reply: RedisResult<Value>, server: &Server) -> Result<Valu
 }
 
 /// A sentinel sends `+elected-leader` with the first step of a failover, even if that is forced.
-const CHANNELS: [&str; 2] = ["+elected-leader", SWITCH];
-
-const SWITCH: &str = "+switch-master";
+const CHANNELS: [&str; 2] = ["+elected-leader", "+switch-master"];
 
 const NO_SENTINEL: &str = ": name the port of a sentinel, which is 26379 by default";
 

@@ -14,68 +14,93 @@ use tracing::debug;
 
 use super::Sentinels;
 use super::group::Group;
-use super::queries::{SentinelConnection, is_news};
+use super::queries::{SentinelConnection, needs_query};
 use super::rules::Peer;
-use super::rules::primary::{FIRST_REPORTS, INTERVAL, SentinelMachine};
-use super::rules::roster::no_report;
-use super::rules::schedule::most_queries;
+use super::rules::primary::{FIRST_REPORTS_TIMEOUT, SentinelMachine};
+use super::rules::query_plan::QUERY_INTERVAL;
+use super::rules::roster::{Sentinel, no_report};
+use super::rules::schedule::max_queries;
 use crate::log_target;
 use crate::redis::connect::server::Server;
 use crate::redis::connect::{Attempt, DIAL_TIMEOUT, Progress, backoff, within};
 use crate::redis::socket::{Connect, PushSender};
 use crate::runtime::{Runtime, lock, random_seed, timeout};
 
-/// Follows all sentinels until the group has no members.
+/// Runs one [`Follower`] for each sentinel, and the machine's timer, until the group has no
+/// members.
 pub(super) async fn follow<R: Connect>(runtime: &R, sentinels: &Sentinels, group: &Arc<Group>) {
     let settings = &Mutex::default();
-    let (mut followers, mut timer) = (
-        Vec::<(usize, BoxFuture<'_, ()>)>::new(),
-        MovableSleep::default(),
-    );
+    let mut followers = Vec::<RunningFollower<'_>>::new();
+    let mut timer = MovableSleep::default();
+
     poll_fn(|cx| {
-        group.task.register(cx.waker());
+        group.register_task(cx.waker());
         if group.is_over() {
             return Poll::Ready(());
         }
-        let roster: Vec<_> = group.with(|it| {
-            it.roster
-                .sentinels
-                .iter()
-                .map(|it| (it.key, it.found.clone()))
-                .collect()
-        });
-        followers.retain(|(key, _)| roster.iter().any(|it| it.0 == *key));
-        for (key, found) in roster {
-            if followers.iter().all(|it| it.0 != key) {
-                followers.push((
+
+        // The machine adds and drops sentinels.
+        let wanted = followed_addresses(group);
+        followers.retain(|follower| wanted.iter().any(|it| it.key == follower.key));
+        for FollowedAddress { key, peer } in wanted {
+            let is_running = followers.iter().any(|it| it.key == key);
+            if !is_running {
+                let follower = Follower {
+                    runtime,
+                    sentinels,
+                    group,
+                    settings,
                     key,
-                    Follower {
-                        runtime,
-                        sentinels,
-                        group,
-                        settings,
-                        key,
-                    }
-                    .run(found)
-                    .boxed(),
-                ));
+                };
+                let future = follower.run(peer).boxed();
+                followers.push(RunningFollower { key, future });
             }
         }
-        followers.retain_mut(|(_, follower)| follower.poll_unpin(cx).is_pending());
-        // The time is read before the machine is asked, so that a timeout between the two is not skipped.
-        let (now, due) = (runtime.now(), timer.deadline());
-        if due.is_some_and(|due| due <= now) {
-            group.input(now, |_| ());
-        }
-        if timer
-            .poll(runtime, group.with(|machine| machine.next_timeout(now)), cx)
-            .is_ready()
-        {
-            group.input(runtime.now(), |_| ());
-        }
+
+        followers.retain_mut(|follower| follower.future.poll_unpin(cx).is_pending());
+        poll_timeout(runtime, group, &mut timer, cx);
         Poll::Pending
     })
     .await;
+}
+
+/// An address in the roster.
+struct FollowedAddress {
+    key: usize,
+    /// `None` for an address of the URL.
+    peer: Option<Peer>,
+}
+
+struct RunningFollower<'a> {
+    key: usize,
+    future: BoxFuture<'a, ()>,
+}
+
+fn followed_addresses(group: &Group) -> Vec<FollowedAddress> {
+    let address = |sentinel: &Sentinel| FollowedAddress {
+        key: sentinel.key(),
+        peer: sentinel.discovered_as().cloned(),
+    };
+    group.read(|machine| machine.roster().iter().map(address).collect())
+}
+
+/// Updates the view if a timeout of the machine is due, and sets the timer for the next one.
+fn poll_timeout<'a>(
+    runtime: &'a impl Runtime,
+    group: &Group,
+    timer: &mut MovableSleep<'a>,
+    cx: &mut Context<'_>,
+) {
+    // The machine names only timeouts after `now`, so one that is due must be handled first.
+    let now = runtime.now();
+    if timer.deadline().is_some_and(|due| due <= now) {
+        group.refresh(now);
+    }
+
+    let next_timeout = group.read(|machine| machine.next_timeout(now));
+    if timer.poll(runtime, next_timeout, cx).is_ready() {
+        group.refresh(runtime.now());
+    }
 }
 
 /// Follows the sentinel at one address. It is polled after each input to the machine.
@@ -83,95 +108,118 @@ struct Follower<'a, R> {
     runtime: &'a R,
     sentinels: &'a Sentinels,
     group: &'a Arc<Group>,
-    /// The settings and the login with which an address of the URL was last reached. Other sentinels get them too.
+    /// The settings and the login with which an address of the URL was last reached. Other
+    /// sentinels get them too.
     settings: &'a Mutex<Option<Server>>,
     key: usize,
 }
 
 type Opened<R> = SentinelConnection<<R as Connect>::Connection>;
 
+/// When an attempt to connect is expected to have succeeded.
+#[derive(Clone, Copy)]
+enum ExpectedOpen {
+    /// When it has taken as long as the last connection to any sentinel.
+    AfterUsualTime,
+    /// At once: an attempt under another address may have been waiting for the same sentinel.
+    AtOnce,
+}
+
 impl<R: Connect> Follower<'_, R> {
-    async fn run(self, found: Option<Peer>) {
-        let (runtime, mut failures) = (self.runtime, 0_u32);
-        // An address of the URL may be about to lead to the same sentinel. If that is silent, both fail together.
-        let is_doubtful =
-            found.is_some() && self.group.with(|machine| machine.roster.is_asking_url());
-        // A short process ends before it dials the sentinels that are reported as down.
-        let is_down = self.group.with(|it| {
-            it.roster
-                .get(self.key)
-                .is_some_and(|it| it.failure.is_some())
-        });
-        let mut delay = if is_doubtful || is_down {
-            FIRST_REPORTS
+    /// Connects to the sentinel, asks it, and connects again after each failure. Never returns.
+    ///
+    /// `peer` is `None` for an address of the URL.
+    async fn run(self, peer: Option<Peer>) {
+        let runtime = self.runtime;
+
+        // An address of the URL may be about to lead to the same sentinel. If that is silent, both
+        // fail together.
+        let may_be_duplicate = peer.is_some() && self.group.read(|it| it.roster().is_asking_url());
+        let expected = if may_be_duplicate {
+            ExpectedOpen::AtOnce
+        } else {
+            ExpectedOpen::AfterUsualTime
+        };
+
+        // The delay saves connections: a duplicate is dropped meanwhile, and a short process ends
+        // before it dials the sentinels that are reported as down.
+        let is_down = self.read_sentinel(Sentinel::has_failed) == Some(true);
+        let mut delay = if may_be_duplicate || is_down {
+            FIRST_REPORTS_TIMEOUT
         } else {
             Duration::ZERO
         };
+
+        let mut failures = 0_u32;
         loop {
             let began = runtime.now();
             let open = async {
                 timeout::sleep(runtime, delay).await;
-                self.open(&self.server(found.as_ref())?).await
+                self.open(&self.server(peer.as_ref())?).await
             };
-            let (cause, was_open) = match self.or_report(!is_doubtful, open).await {
-                Ok(opened) => (self.use_until_failure(opened).await, true),
-                Err(cause) => (cause, false),
+            let opened = self.report_if_slow(expected, open).await;
+
+            let was_open = opened.is_ok();
+            let cause = match opened {
+                Ok(opened) => self.use_until_failure(opened).await,
+                Err(cause) => cause,
             };
             debug!(
-                target: log_target::SENTINEL_QUERIES, node = %self.group.name, sentinel = self.key, %cause,
+                target: log_target::SENTINEL_QUERIES,
+                node = %self.group.name(), sentinel = self.key, %cause,
                 "sentinel query failed"
             );
-            // A silent sentinel counts as failed long before this limit. If it is still awaited at the limit, this process was
-            // paused during the attempt.
-            let is_awaited = |it: &mut SentinelMachine| {
-                it.open_time.is_some()
-                    && it
-                        .roster
-                        .get(self.key)
-                        .is_some_and(|it| it.failure.is_none())
-            };
-            if !was_open
-                && runtime.now().saturating_since(began) >= DIAL_TIMEOUT
-                && self.group.with(is_awaited)
-            {
+
+            if !was_open && self.was_paused_while_dialling(began) {
                 continue;
             }
-            let has_lasted = runtime.now().saturating_since(began) > INTERVAL;
-            (failures, delay) = (
-                if was_open && has_lasted {
-                    0
-                } else {
-                    failures.saturating_add(1)
-                },
-                Duration::ZERO,
-            );
-            // A connection that breaks says nothing of its sentinel, so calls wait for the next one.
+            delay = Duration::ZERO;
+
+            let has_lasted = runtime.now().saturating_since(began) > QUERY_INTERVAL;
+            failures = if was_open && has_lasted {
+                0
+            } else {
+                failures.saturating_add(1)
+            };
+
+            // One connection that breaks says nothing of its sentinel, so calls wait for the next
+            // one.
             if !was_open || failures > 1 {
-                self.group
-                    .input(runtime.now(), |machine| machine.on_failure(self.key, cause));
+                self.report_failure(cause);
                 let random = random_seed(runtime).unwrap_or(u64::MAX);
                 timeout::sleep(runtime, backoff::pause(failures, backoff::NEEDED, random)).await;
             }
         }
     }
 
+    /// Returns whether an attempt to connect has timed out because this process was paused.
+    ///
+    /// Once the usual time to connect is known, [`Self::report_if_slow`] reports a silent sentinel
+    /// long before [`DIAL_TIMEOUT`]. If it has not done so, it did not get to run.
+    fn was_paused_while_dialling(&self, began: Instant) -> bool {
+        if self.runtime.now().saturating_since(began) < DIAL_TIMEOUT {
+            return false;
+        }
+
+        self.group.read(|machine| {
+            let sentinel = machine.roster().get(self.key);
+            let is_awaited = sentinel.is_some_and(|it| !it.has_failed());
+            machine.open_time().is_some() && is_awaited
+        })
+    }
+
     /// Asks on a connection and on those that replace it.
     async fn use_until_failure(&self, mut opened: Opened<R>) -> Cause {
         loop {
-            let renew = async {
-                loop {
-                    let random = random_seed(self.runtime).unwrap_or_default();
-                    let jitter = backoff::pause(u32::MAX, backoff::BACKGROUND, random);
-                    timeout::sleep(self.runtime, LIFETIME.saturating_sub(jitter)).await;
-                    if let Ok(next) = self.open(&opened.server).await {
-                        return Ok(next);
-                    }
+            let next = {
+                let ask = pin!(self.ask_until_replaced(&opened));
+                let renew = pin!(self.reopen_when_old(&opened.server));
+                match select(ask, renew).await {
+                    Either::Left((result, _)) => result,
+                    Either::Right((renewed, _)) => Ok(renewed),
                 }
             };
-            let next = select(pin!(self.ask_until_replaced(&opened)), pin!(renew))
-                .await
-                .factor_first()
-                .0;
+
             match next {
                 Ok(next) => opened = next,
                 Err(cause) => return cause,
@@ -179,8 +227,30 @@ impl<R: Connect> Follower<'_, R> {
         }
     }
 
-    /// Sends the queries that are due. If one has no reply in time, another connection is opened, and the first of the two
-    /// that brings a report is kept.
+    /// Tries to open another connection about every [`MAX_CONNECTION_AGE`], until that succeeds.
+    async fn reopen_when_old(&self, server: &Server) -> Opened<R> {
+        loop {
+            let random = random_seed(self.runtime).unwrap_or_default();
+            let jitter = backoff::pause(u32::MAX, backoff::BACKGROUND, random);
+            timeout::sleep(self.runtime, MAX_CONNECTION_AGE.saturating_sub(jitter)).await;
+
+            if let Ok(next) = self.open(server).await {
+                return next;
+            }
+        }
+    }
+
+    /// Waits until a report is overdue, and opens another connection.
+    async fn reopen_when_overdue(&self, server: &Server) -> Result<Opened<R>, Cause> {
+        let round_trip = self.read_sentinel(Sentinel::round_trip).unwrap_or_default();
+        sleep_awake(self.runtime, REPORT_MARGIN + 2 * round_trip).await;
+
+        self.report_if_slow(ExpectedOpen::AfterUsualTime, self.open(server))
+            .await
+    }
+
+    /// Sends the queries that are due. If one has no reply in time, another connection is opened,
+    /// and is returned if it is the first of the two that brings a report.
     async fn ask_until_replaced(&self, opened: &Opened<R>) -> Result<Opened<R>, Cause> {
         let Self {
             runtime,
@@ -188,167 +258,183 @@ impl<R: Connect> Follower<'_, R> {
             key,
             ..
         } = *self;
-        let replace = || async {
-            let round_trip = group
-                .with(|it| it.roster.get(key).map(|it| it.round_trip))
-                .unwrap_or_default();
-            sleep_awake(runtime, LEAD + 2 * round_trip).await;
-            self.or_report(true, self.open(&opened.server)).await
-        };
-        let (mut queries, mut replacement, mut timer) =
-            (FuturesUnordered::new(), None, MovableSleep::default());
-        let mut round_trip = INTERVAL;
+        let mut queries = FuturesUnordered::new();
+        let mut replacement = None;
+        let mut timer = MovableSleep::default();
+        let mut min_round_trip = QUERY_INTERVAL;
+
         poll_fn(|cx| {
             loop {
+                // Pass on the replies. Each shows that this connection needs no replacement.
                 while let Poll::Ready(Some((asked_at, reply))) = queries.poll_next_unpin(cx) {
-                    let (now, reply) = match reply {
-                        Ok(reply) => (runtime.now(), reply),
+                    let reply = match reply {
+                        Ok(reply) => reply,
                         Err(cause) => return Poll::Ready(Err(cause)),
                     };
+
+                    let now = runtime.now();
                     group.input(now, |machine| machine.on_report(now, key, asked_at, reply));
-                    (replacement, round_trip) =
-                        (None, round_trip.min(now.saturating_since(asked_at)));
+                    replacement = None;
+                    min_round_trip = min_round_trip.min(now.saturating_since(asked_at));
                 }
-                if !queries.is_empty()
-                    && let Poll::Ready(next) = replacement
-                        .get_or_insert_with(|| replace().boxed())
-                        .poll_unpin(cx)
-                {
-                    return Poll::Ready(next);
+
+                // While a reply is awaited, the time to a replacement runs.
+                if !queries.is_empty() {
+                    let reopen = replacement
+                        .get_or_insert_with(|| self.reopen_when_overdue(&opened.server).boxed());
+                    if let Poll::Ready(next) = reopen.poll_unpin(cx) {
+                        return Poll::Ready(next);
+                    }
                 }
-                if queries.len() >= most_queries(round_trip) {
+
+                // Wait until the next query is allowed and due.
+                if queries.len() >= max_queries(min_round_trip) {
                     return Poll::Pending;
                 }
-                ready!(timer.poll(
-                    runtime,
-                    group.with(|it| it.next_query(key, opened.is_subscribed)),
-                    cx
-                ));
-                let now = runtime.now();
-                let query = group.with(|machine| machine.begin_query(now, key));
-                queries.push(
-                    self.sentinels
-                        .ask(opened, query)
-                        .map(move |reply| (now, reply)),
-                );
+                let due_at = group.read(|machine| machine.next_query(key, opened.is_subscribed));
+                ready!(timer.poll(runtime, due_at, cx));
+
+                let asked_at = runtime.now();
+                let query = group.begin_query(asked_at, key);
+                let reply = self.sentinels.ask(opened, query);
+                queries.push(reply.map(move |reply| (asked_at, reply)));
             }
         })
         .await
     }
 
-    /// Waits for an attempt to connect, and reports the sentinel as failed if it takes [`PATIENCE`] longer than the last attempt to
-    /// any sentinel. The attempt goes on. Without `is_own_start` it counts from the end of that last attempt.
-    async fn or_report<T>(&self, is_own_start: bool, open: impl Future<Output = T>) -> T {
+    /// Waits for an attempt to connect. If it takes [`OPEN_MARGIN`] longer than expected, reports
+    /// the sentinel as failed, so that calls stop waiting for it. The attempt goes on.
+    async fn report_if_slow<T>(&self, expected: ExpectedOpen, open: impl Future<Output = T>) -> T {
         let began = self.runtime.now();
         let report = async {
-            let usual = poll_fn(|_| {
-                self.group
-                    .with(|it| it.open_time)
-                    .map_or(Poll::Pending, Poll::Ready)
-            })
-            .await;
-            timeout::sleep_until(
-                self.runtime,
-                began.saturating_add(usual * u32::from(is_own_start)),
-            )
-            .await;
-            sleep_awake(self.runtime, PATIENCE).await;
-            self.group.input(self.runtime.now(), |machine| {
-                machine.on_failure(self.key, no_report())
-            });
+            let usual_time = self.usual_open_time().await;
+            let expected_at = match expected {
+                ExpectedOpen::AfterUsualTime => began.saturating_add(usual_time),
+                ExpectedOpen::AtOnce => began,
+            };
+            timeout::sleep_until(self.runtime, expected_at).await;
+            sleep_awake(self.runtime, OPEN_MARGIN).await;
+
+            self.report_failure(no_report());
             pending().await
         };
+
         match select(pin!(open), pin!(report)).await {
             Either::Left((output, _)) | Either::Right((output, _)) => output,
         }
     }
 
+    /// Waits until a connection to any sentinel has been opened, and returns how long that took.
+    async fn usual_open_time(&self) -> Duration {
+        // No waker is needed: each input to the machine wakes this task.
+        poll_fn(|_| match self.group.read(SentinelMachine::open_time) {
+            Some(open_time) => Poll::Ready(open_time),
+            None => Poll::Pending,
+        })
+        .await
+    }
+
     /// Opens a connection, and passes on its first report.
     async fn open(&self, server: &Server) -> Result<Opened<R>, Cause> {
-        let (
-            &Self {
-                runtime,
-                group,
-                key,
-                ..
-            },
-            pushes,
-        ) = (self, &self.pushes());
+        let Self {
+            runtime,
+            group,
+            sentinels,
+            key,
+            ..
+        } = *self;
+        let pushes = &self.pushes();
+
         let attempt = |attempt: Attempt| async move {
             let attempt = attempt.with_fallback(true);
-            let (opened, first) = self
-                .sentinels
-                .open(runtime, server, &attempt, pushes)
-                .await?;
-            match attempt.resolved().failure {
-                // The last address of a name may belong to a sentinel of another deployment by now.
-                Some(cause) if !group.with(|it| it.roster.recognises(&first.reply)) => Err(cause),
-                _ => Ok((opened, first)),
+            let (opened, first) = sentinels.open(runtime, server, &attempt, pushes).await?;
+
+            // If DNS fails, the last address of the name is dialled. That may belong to a sentinel
+            // of another deployment.
+            if let Some(dns_failure) = attempt.resolved().failure
+                && !group.read(|machine| machine.roster().recognises(&first.reply))
+            {
+                return Err(dns_failure);
             }
+            Ok((opened, first))
         };
         let (opened, first) = within(runtime, DIAL_TIMEOUT, &Progress::default(), attempt).await?;
-        if key < self.sentinels.0.sentinels.len() {
+
+        if self.url_server().is_some() {
             *lock(self.settings) = Some(opened.server.clone());
         }
+
         let now = runtime.now();
+        let open_time = now.saturating_since(first.dialled_at);
         group.input(now, |machine| {
-            machine.open_time = Some(now.saturating_since(first.dialled_at));
-            machine
-                .roster
-                .get_mut(key)
-                .into_iter()
-                .for_each(|it| it.schedule.on_opened(first.asked_at));
+            machine.on_opened(key, first.asked_at, open_time);
             machine.on_report(now, key, first.asked_at, first.reply);
         });
         Ok(opened)
     }
 
-    fn server(&self, found: Option<&Peer>) -> Result<Server, Cause> {
+    /// Returns the address and the settings with which this sentinel is dialled.
+    fn server(&self, peer: Option<&Peer>) -> Result<Server, Cause> {
         let settings = lock(self.settings).clone();
-        match found.zip(settings) {
-            Some((peer, settings)) => {
+        match (peer, settings) {
+            (Some(peer), Some(settings)) => {
                 settings.announced(&peer.host, peer.port, self.sentinels.hosts())
             }
-            None => self
-                .sentinels
-                .0
-                .sentinels
-                .get(self.key)
-                .cloned()
-                .ok_or_else(no_report),
+            _ => self.url_server().cloned().ok_or_else(no_report),
         }
     }
 
-    /// Returns the receiver of a connection's events. An event only causes a query, so no lease depends on it. With
-    /// events, an idle node learns of a failover before its next query, and sends no calls to the old primary.
+    /// Returns the entry of this sentinel in the URL, if it has one.
+    fn url_server(&self) -> Option<&Server> {
+        self.sentinels.0.sentinels.get(self.key)
+    }
+
+    /// Returns the receiver of a connection's events. An event only causes a query, so no lease
+    /// depends on it. With events, an idle node learns of a failover before its next query, and
+    /// sends no calls to the old primary.
     fn pushes(&self) -> PushSender {
-        let (group, sentinels, key) =
-            (Arc::downgrade(self.group), self.sentinels.clone(), self.key);
+        let group = Arc::downgrade(self.group);
+        let sentinels = self.sentinels.clone();
+        let key = self.key;
+
         PushSender::new(move |message| {
-            if let Some(group) = group
-                .upgrade()
-                .filter(|_| is_news(&message, &sentinels.0.service))
+            if let Some(group) = group.upgrade()
+                && needs_query(&message, &sentinels.0.service)
             {
-                group.with(|it| {
-                    it.roster
-                        .get_mut(key)
-                        .map(|it| it.schedule.ask_at(Instant::EPOCH))
-                });
-                group.task.wake();
+                group.on_event(key);
             }
         })
+    }
+
+    fn report_failure(&self, cause: Cause) {
+        let now = self.runtime.now();
+        self.group
+            .input(now, |machine| machine.on_failure(self.key, cause));
+    }
+
+    /// Reads what is known of this sentinel, unless the roster has dropped it.
+    fn read_sentinel<T>(&self, read: impl FnOnce(&Sentinel) -> T) -> Option<T> {
+        self.group
+            .read(|machine| machine.roster().get(self.key).map(read))
     }
 }
 
 /// A sleep whose deadline may change.
 #[derive(Default)]
-struct MovableSleep<'a>(Option<(Instant, BoxFuture<'a, ()>)>);
+struct MovableSleep<'a>(Option<RunningSleep<'a>>);
+
+struct RunningSleep<'a> {
+    deadline: Instant,
+    future: BoxFuture<'a, ()>,
+}
 
 impl<'a> MovableSleep<'a> {
     fn deadline(&self) -> Option<Instant> {
-        self.0.as_ref().map(|(deadline, _)| *deadline)
+        self.0.as_ref().map(|sleep| sleep.deadline)
     }
 
+    /// Moves the sleep to `deadline`, and returns `Ready` if that has come. `None` never comes.
     fn poll(
         &mut self,
         runtime: &'a impl Runtime,
@@ -356,15 +442,19 @@ impl<'a> MovableSleep<'a> {
         cx: &mut Context<'_>,
     ) -> Poll<()> {
         if self.deadline() != deadline {
-            self.0 = deadline
-                .map(|deadline| (deadline, timeout::sleep_until(runtime, deadline).boxed()));
+            self.0 = deadline.map(|deadline| RunningSleep {
+                deadline,
+                future: timeout::sleep_until(runtime, deadline).boxed(),
+            });
         }
-        let Some((deadline, sleep)) = &mut self.0 else {
+
+        let Some(sleep) = &mut self.0 else {
             return Poll::Pending;
         };
-        if runtime.now() < *deadline {
-            ready!(sleep.poll_unpin(cx));
+        if runtime.now() < sleep.deadline {
+            ready!(sleep.future.poll_unpin(cx));
         }
+
         self.0 = None;
         Poll::Ready(())
     }
@@ -372,8 +462,9 @@ impl<'a> MovableSleep<'a> {
 
 /// Sleeps for `span` of the time in which this runtime runs its tasks.
 ///
-/// After a pause of the process, a single timer would be due before the reply is read that came long ago. Here a pause ends
-/// one step only, and the tasks that write and read run between the steps.
+/// After a pause of the process, a single timer would be due before the reply is read that came
+/// long ago. Here a pause ends one step only, and the tasks that write and read run between the
+/// steps.
 async fn sleep_awake(runtime: &impl Runtime, span: Duration) {
     const STEPS: u32 = 8;
     for _ in 0..STEPS {
@@ -382,10 +473,12 @@ async fn sleep_awake(runtime: &impl Runtime, span: Duration) {
 }
 
 /// How much longer than two round trips a report may take before another connection is opened.
-const LEAD: Duration = Duration::from_millis(100);
+const REPORT_MARGIN: Duration = Duration::from_millis(100);
 
-/// How much longer than usual a connection may take to open. With [`LEAD`], it leaves a call some of its default timeout.
-const PATIENCE: Duration = Duration::from_millis(250);
+/// How much longer than usual a connection may take to open. With [`REPORT_MARGIN`], it leaves a
+/// call some of its default timeout.
+const OPEN_MARGIN: Duration = Duration::from_millis(250);
 
-/// A connection is replaced after this time, because its address may lead to another sentinel by then.
-const LIFETIME: Duration = Duration::from_secs(30);
+/// A connection is replaced after this time, because its address may lead to another sentinel by
+/// then.
+const MAX_CONNECTION_AGE: Duration = Duration::from_secs(30);

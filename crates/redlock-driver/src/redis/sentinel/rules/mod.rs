@@ -1,10 +1,12 @@
 //! Decides which sentinels are asked, when, and what follows from their reports. Does no I/O.
 //!
-//! This file has the input and the output: what one sentinel says, and what a node is told of all of them.
+//! This file has the input and the output: what one sentinel says, and what a node is told of all
+//! of them.
 
 pub(super) mod evidence;
 pub(super) mod failover;
 pub(super) mod primary;
+pub(super) mod query_plan;
 pub(super) mod replicas;
 pub(super) mod roster;
 pub(super) mod schedule;
@@ -17,7 +19,15 @@ use redlock_core::{Cause, CauseKind, Instant, Problem};
 use self::replicas::{Candidates, ListedReplica};
 use crate::redis::codec::address_name;
 
-/// The reply of a sentinel to a query.
+/// The reply of a sentinel to a [`Query`].
+#[derive(Clone, Debug)]
+pub(super) struct QueryReply {
+    pub(super) report: SentinelReport,
+    /// Set if it was asked for the other sentinels.
+    pub(super) listing: Option<Listing>,
+}
+
+/// What a sentinel says about the primary.
 #[derive(Clone, Debug)]
 pub(super) struct SentinelReport {
     pub(super) epoch: u64,
@@ -43,9 +53,16 @@ pub(super) type ReplicaList = Result<Vec<ListedReplica>, Cause>;
 /// What a sentinel is asked besides its report.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Query {
-    /// It lists the other sentinels, unless it knows this many, with itself.
-    pub(super) listed: Option<usize>,
+    pub(super) peers: PeerQuery,
     pub(super) has_replicas: bool,
+}
+
+/// On which condition a sentinel is asked to list the other sentinels.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum PeerQuery {
+    Always,
+    /// Unless its report counts this many sentinels, with itself.
+    UnlessCountIs(usize),
 }
 
 /// The address of a primary, as a sentinel gives it.
@@ -92,20 +109,23 @@ pub(crate) struct View {
     /// The name of the primary in the configuration of the sentinels.
     pub(crate) service: Arc<str>,
     pub(crate) verdict: Verdict,
-    /// Grows with each failover, so that a node also notices one that is over when it looks.
+    /// Grows with each failover, so that a node also notices one that lies between two of its
+    /// views.
     pub(crate) term: u64,
-    /// The sentinels that have not failed vouch for the replies that were read by this time, in this term.
+    /// The reports of the sentinels that have not failed cover the replies that were read by this
+    /// time, in this term.
     pub(crate) vouched_until: Option<Instant>,
-    /// These are all sentinels, so such replies count.
+    /// No sentinel is missing, so the replies that are covered count.
     pub(crate) is_complete: bool,
     pub(crate) fallback: Fallback,
-    /// The address of each sentinel, and until when it vouches.
+    /// The address of each sentinel, and until when its report covers replies.
     pub(crate) sentinels: Vec<(Arc<str>, Option<Instant>)>,
     /// The primary is new, and a sentinel still makes the replicas follow it.
     pub(crate) is_reconfiguring: bool,
     /// How long ago a failover has promoted the primary.
     pub(crate) promoted_for: Option<Duration>,
-    /// How long a reply of the primary is expected to take. The primary is about as far away as its sentinels.
+    /// How long a reply of the primary is expected to take. The primary is about as far away as its
+    /// sentinels.
     pub(crate) reply_time: Duration,
     /// How long the last connection to a sentinel took to open.
     pub(crate) open_time: Duration,
@@ -138,9 +158,16 @@ pub(crate) enum Verdict {
 
 impl Query {
     pub(super) const ALL: Self = Self {
-        listed: None,
+        peers: PeerQuery::Always,
         has_replicas: true,
     };
+}
+
+impl QueryReply {
+    /// Returns the id of the sentinel, if it has given it.
+    fn id(&self) -> Option<&Arc<str>> {
+        self.listing.as_ref()?.id.as_ref()
+    }
 }
 
 impl View {

@@ -1,68 +1,122 @@
-//! Decides from what the sentinels say which server is the primary, and which of its replies count. Does no I/O.
+//! Decides from what the sentinels say which server is the primary, and which of its replies count.
+//! Does no I/O.
+//!
+//! The *epoch* is Sentinel's `config-epoch`, which grows with each failover. The *term* is our own
+//! count of failovers. A sentinel is *pending* until its first report or failure.
 
-use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::{Cause, Instant, Problem};
 
-use super::replicas::{Contact, Link, ListedReplica, ReplicaRule};
+use super::query_plan::{self, ListDemand};
+use super::replicas::ReplicaRule;
 use super::roster::{Roster, Sentinel};
-use super::schedule::{REPLY_MARGIN, vouched_until};
+use super::schedule::{AT_ONCE, REPLY_MARGIN};
 use super::{
-    FailoverStage, Fallback, Listing, Primary, Query, SentinelReport, Verdict, View, reset_advice,
+    FailoverStage, Fallback, Primary, Query, QueryReply, SentinelReport, Verdict, View,
+    reset_advice,
 };
 
 /// Combines the reports of the sentinels of one primary.
 ///
-/// - A reply of the primary counts if the reports of all sentinels [vouch](super::schedule) for it, because only the sentinel
-///   that leads a failover knows of it. Without these reports, the [replicas](super::replicas) must confirm it.
-/// - The first verdict waits for a quorum of the sentinels, but no longer than [`FIRST_REPORTS`] after the first report. If its
-///   primary or its sentinels then fail, requests wait for the remaining first reports.
-/// - The report with the highest epoch names the primary. The last report of a sentinel that fails still counts, so an
-///   outdated sentinel cannot lead back to a former primary.
-/// - If the epoch of a sentinel goes down, or it forgets the primary, an operator has set it up again. The reports of
-///   sentinels that fail are dropped then, because their epochs cannot be compared with the new ones.
-/// - While a sentinel reports that it replaces the primary, the verdict is [`Verdict::Failover`]. If that sentinel fails, the
-///   others have [`LONGEST_DOUBT`] to name the new primary.
-/// - If the primary cannot be reached and half of the sentinels that reply name another, that counts as a failover too.
-///   After [`LONGEST_DOUBT`] the primary of the majority is used.
+/// - A reply of the primary counts if the reports of all sentinels [cover](super::schedule) it,
+///   because only the sentinel that leads a failover knows of it. Without these reports, the
+///   [replicas](super::replicas) must confirm it.
+/// - The first verdict waits for a quorum of the sentinels, but no longer than
+///   [`FIRST_REPORTS_TIMEOUT`] after the first report. If its primary or its sentinels then fail,
+///   requests wait for the remaining first reports.
+/// - The report with the highest epoch names the primary. The last report of a sentinel that fails
+///   still counts, so an outdated sentinel cannot lead back to a former primary.
+/// - If the epoch of a sentinel goes down, or it forgets the primary, an operator has set it up
+///   again. The reports of sentinels that fail are dropped then, because their epochs cannot be
+///   compared with the new ones.
+/// - While a sentinel reports that it replaces the primary, the verdict is [`Verdict::Failover`].
+///   If that sentinel fails, the others have [`AGREEMENT_TIMEOUT`] to name the new primary.
+/// - If the primary cannot be reached and half of the sentinels that reply name another, that
+///   counts as a failover too. After [`AGREEMENT_TIMEOUT`] the primary of the majority is used.
 #[derive(Debug)]
 pub(crate) struct SentinelMachine {
     /// The name of the primary in the configuration of the sentinels.
     service: Arc<str>,
-    pub(crate) roster: Roster,
+    roster: Roster,
     replica_rule: ReplicaRule,
     /// The last view has left out a replica.
     leaves_out_replica: bool,
     /// How long the last connection took to open, without a login that was refused.
-    pub(crate) open_time: Option<Duration>,
+    open_time: Option<Duration>,
     /// From when the first verdict waits for no more reports.
     decide_at: Option<Instant>,
     /// The primary of the last verdict that had one, and its epoch when that term began.
-    primary: Option<(Primary, u64)>,
-    /// The time of the latest reply of the primary that needs evidence.
+    in_use: Option<Configuration>,
+    /// The time of the latest reply of the primary that reports must cover.
     expected_at: Option<Instant>,
+    /// The last verdict was [`Verdict::Failover`].
     is_failover: bool,
     term: u64,
 }
 
+/// A primary with its epoch.
+#[derive(Debug)]
+struct Configuration {
+    primary: Primary,
+    epoch: u64,
+}
+
+/// Orders reports by their fields, from the first to the last. The greatest names the primary.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ReportRank {
+    epoch: u64,
+    votes: usize,
+    is_usable: bool,
+    is_in_use: bool,
+}
+
 /// Inputs.
 impl SentinelMachine {
-    /// Makes a machine for the addresses of a URL. Their places are their keys.
+    /// Makes a machine for the addresses of a URL. Their indexes are their keys.
     pub(crate) fn new(service: &str, names: impl Iterator<Item = Arc<str>>) -> Self {
-        let roster = Roster::new(names);
         Self {
             service: service.into(),
-            roster,
+            roster: Roster::new(names),
             replica_rule: ReplicaRule::default(),
             leaves_out_replica: false,
             open_time: None,
             decide_at: None,
-            primary: None,
+            in_use: None,
             expected_at: None,
             is_failover: false,
             term: 0,
+        }
+    }
+
+    /// Notes a new connection to a sentinel, whose first query was sent at `asked_at`.
+    pub(crate) fn on_opened(&mut self, key: usize, asked_at: Instant, open_time: Duration) {
+        self.open_time = Some(open_time);
+        if let Some(sentinel) = self.roster.get_mut(key) {
+            sentinel.schedule_mut().on_opened(asked_at);
+        }
+    }
+
+    /// Notes that a sentinel has published an event, which makes a query to it due.
+    pub(crate) fn on_event(&mut self, key: usize) {
+        if let Some(sentinel) = self.roster.get_mut(key) {
+            sentinel.schedule_mut().ask_at(AT_ONCE);
+        }
+    }
+
+    /// Notes that a query is being sent, and returns what it asks for.
+    pub(crate) fn begin_query(&mut self, now: Instant, key: usize) -> Query {
+        if let Some(sentinel) = self.roster.get_mut(key) {
+            sentinel.schedule_mut().on_asked(now);
+        }
+
+        match self.roster.get(key) {
+            Some(sentinel) => Query {
+                peers: query_plan::peer_query(now, &self.roster, sentinel),
+                has_replicas: query_plan::needs_replicas(now, sentinel, self.list_demand()),
+            },
+            None => Query::ALL,
         }
     }
 
@@ -72,77 +126,28 @@ impl SentinelMachine {
         now: Instant,
         key: usize,
         asked_at: Instant,
-        (mut report, listing): (SentinelReport, Option<Listing>),
+        reply: QueryReply,
     ) {
-        let id = listing.as_ref().and_then(|listing| listing.id.as_ref());
-        // A load balancer may lead to a sentinel that is known under another address. The wait for its primary goes on.
-        let is_same = |it: &&Sentinel| {
-            id.is_some() && it.id.as_ref() == id && it.primary() == Some(&report.primary)
+        let reported = Configuration {
+            primary: reply.report.primary.clone(),
+            epoch: reply.report.epoch,
         };
-        let unusable_since = self
-            .roster
-            .sentinels
-            .iter()
-            .filter(is_same)
-            .find_map(|it| it.unusable_since);
-        let Some(sentinel) = self.roster.get_mut(key) else {
+        let Some(effect) = self.roster.on_reply(now, key, asked_at, reply) else {
             return;
         };
-        let is_other = id
-            .zip(sentinel.id.as_ref())
-            .is_some_and(|(new, old)| new != old);
-        let former = is_other.then(|| sentinel.clone());
-        if is_other {
-            sentinel.report = None;
-            sentinel.was_reset = false;
-        }
-        let replicas = report.replicas.take().map(|list| (asked_at, list));
-        let has_changed = sentinel.failure.take().is_some() || listing.is_some();
-        if let Some(listing) = listing {
-            sentinel.id = listing.id.clone().or_else(|| sentinel.id.take());
-            sentinel.listing = Some((asked_at, listing));
-        }
-        if sentinel
-            .report
-            .as_ref()
-            .is_none_or(|(last, _)| *last <= asked_at)
-        {
-            sentinel.round_trip = now.saturating_since(asked_at).min(LONGEST_ROUND_TRIP);
-            let last = sentinel
-                .report
-                .replace((asked_at, report.clone()))
-                .map(|(_, last)| last);
-            if last
-                .as_ref()
-                .is_none_or(|last| last.primary != report.primary)
-            {
-                sentinel.unusable_since = unusable_since;
-            }
-            let has_same_replicas = |last: &SentinelReport| {
-                (&last.primary, last.replica_count) == (&report.primary, report.replica_count)
-            };
-            let is_valid = |(_, list): &(_, Result<_, _>)| {
-                list.is_err() || last.as_ref().is_some_and(has_same_replicas)
-            };
-            sentinel.replicas = replicas.or_else(|| sentinel.replicas.take().filter(is_valid));
-            if sentinel.replicas.is_none() {
-                sentinel.schedule.ask_at(now);
-            }
-            if let Some(last) = last {
-                sentinel.was_reset |= report.sentinels < last.sentinels;
-                self.compare_epochs(&last, &report);
-            }
+
+        if let Some(last) = &effect.replaced_report {
+            self.compare_epochs(last, &reported);
         }
         self.roster.forget_removed();
-        self.decide_at
-            .get_or_insert_with(|| now.saturating_add(FIRST_REPORTS));
-        if has_changed {
-            self.roster.update(former.as_ref());
-            // Replies of the primary may wait already, and no query to a sentinel that is new or back covers them.
-            if let Some(at) = self.expected_at {
-                self.cover(now, at.min(now));
-                self.cover(now, at);
-            }
+
+        if self.decide_at.is_none() {
+            self.decide_at = Some(now.saturating_add(FIRST_REPORTS_TIMEOUT));
+        }
+
+        if effect.affects_roster {
+            self.roster.update(effect.former.as_ref());
+            self.cover_waiting_replies(now);
         }
     }
 
@@ -151,24 +156,21 @@ impl SentinelMachine {
         let Some(sentinel) = self.roster.get_mut(key) else {
             return;
         };
-        let is_unknown = cause.problem() == Problem::UnknownService;
-        sentinel.failure = Some(cause);
-        if is_unknown && sentinel.report.is_some() {
-            self.forget_failed();
+
+        let has_forgotten_primary =
+            cause.problem() == Problem::UnknownService && sentinel.report().is_some();
+        sentinel.on_failure(cause);
+
+        // An operator is setting up the sentinels again, so their epochs begin anew.
+        if has_forgotten_primary {
+            self.roster.forget_failed();
         }
         self.roster.update(None);
     }
 
     /// Notes whether a connection to this primary was opened.
     pub(crate) fn on_dialled(&mut self, now: Instant, primary: &Primary, is_open: bool) {
-        for sentinel in self
-            .roster
-            .sentinels
-            .iter_mut()
-            .filter(|it| it.primary() == Some(primary))
-        {
-            sentinel.unusable_since = (!is_open).then(|| sentinel.unusable_since.unwrap_or(now));
-        }
+        self.roster.on_dialled(now, primary, is_open);
     }
 
     /// Notes that the primary has this replica online.
@@ -176,185 +178,103 @@ impl SentinelMachine {
         self.replica_rule.on_online(name);
     }
 
-    /// Plans the queries for a reply of the primary that was read at this time, or is expected then.
+    /// Plans the queries for a reply of the primary that was read at this time, or is expected
+    /// then.
     pub(crate) fn cover(&mut self, now: Instant, reply_at: Instant) {
-        self.expected_at = self.expected_at.max(Some(reply_at));
-        let asked = self
-            .roster
-            .sentinels
-            .iter_mut()
-            .filter(|it| it.failure.is_none());
-        asked.for_each(|it| it.schedule.cover(now, reply_at));
+        self.expected_at = Some(self.expected_at.map_or(reply_at, |at| at.max(reply_at)));
+        self.roster.cover(now, reply_at);
     }
 
-    fn compare_epochs(&mut self, last: &SentinelReport, report: &SentinelReport) {
-        if report.epoch < last.epoch {
-            self.forget_failed();
-        }
-        // Between the two reports, one failover has left this primary and another has returned to it.
-        if let Some((primary, epoch)) = &mut self.primary
-            && [&last.primary, &report.primary] == [&*primary; 2]
-            && (*epoch..report.epoch).contains(&last.epoch)
-        {
-            (*epoch, self.term) = (report.epoch, self.term + 1);
-        }
-    }
-
-    fn forget_failed(&mut self) {
-        self.roster
-            .sentinels
-            .iter_mut()
-            .filter(|it| it.failure.is_some())
-            .for_each(|it| it.report = None);
-    }
-}
-
-/// Outputs.
-impl SentinelMachine {
-    /// Returns what nodes are to know. Call it after each input, and at [`next_timeout`](Self::next_timeout).
-    pub(crate) fn view(&mut self, now: Instant) -> View {
+    /// Decides on the primary, and returns what nodes are to know. Call it after each input, and at
+    /// [`next_timeout`](Self::next_timeout).
+    pub(crate) fn update_view(&mut self, now: Instant) -> View {
         let verdict = self.decide(now);
-        let is_failover = verdict == Verdict::Failover;
-        self.term += u64::from(!mem::replace(&mut self.is_failover, is_failover) && is_failover);
+        self.adopt(&verdict);
         let fallback = self.update_fallback();
-        let counted = || {
-            self.roster
-                .sentinels
-                .iter()
-                .filter(|it| it.failure.is_none())
-        };
-        let vouched = counted()
-            .map(|it| {
-                it.report
-                    .as_ref()
-                    .map(|(asked_at, _)| vouched_until(*asked_at))
-            })
-            .min();
-        let primary = self.primary.as_ref().map(|(primary, _)| primary);
-        let agreeing = || {
-            counted()
-                .filter_map(|it| it.report.as_ref())
-                .filter(|it| Some(&it.1.primary) == primary)
-        };
-        let promoted_for = |(at, report): &(_, SentinelReport)| {
-            Some(report.promoted_for? + now.saturating_since(*at))
-        };
-        let until = |it: &Sentinel| {
-            Some(vouched_until(
-                it.report.as_ref().filter(|_| self.vouches(it))?.0,
-            ))
-        };
+
+        // After a restart, a sentinel reports the time since that restart. So the longest time is
+        // used.
+        let promoted_for = self.agreeing().filter_map(|it| it.promoted_for(now)).max();
+
         View {
-            is_complete: self.is_complete(),
             service: Arc::clone(&self.service),
-            fallback,
-            sentinels: self
-                .roster
-                .sentinels
-                .iter()
-                .map(|it| (Arc::clone(&it.name), until(it)))
-                .collect(),
-            term: self.term,
-            vouched_until: vouched.unwrap_or(Some(now)).filter(|_| !is_failover),
-            is_reconfiguring: agreeing().any(|(_, report)| report.stage == FailoverStage::Promoted),
-            // After a restart, a sentinel reports the time since that restart. So the longest time is used.
-            promoted_for: agreeing().filter_map(promoted_for).max(),
-            reply_time: counted().map(|it| it.round_trip).min().unwrap_or_default() + REPLY_MARGIN,
-            open_time: self.open_time.unwrap_or_default(),
             verdict,
+            term: self.term,
+            vouched_until: self.all_cover_until(now),
+            is_complete: self.is_complete(),
+            fallback,
+            sentinels: self.each_covers_until(),
+            is_reconfiguring: self.agreeing().any(Sentinel::is_reconfiguring),
+            promoted_for,
+            reply_time: self.roster.min_round_trip() + REPLY_MARGIN,
+            open_time: self.open_time.unwrap_or_default(),
         }
     }
 
-    /// Returns when the verdict may change without an input.
-    pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        let failed_leaders = self
-            .roster
-            .sentinels
-            .iter()
-            .filter(|it| it.failure.is_some())
-            .filter_map(started_at);
-        let starts = self
-            .roster
-            .sentinels
-            .iter()
-            .filter_map(|it| it.unusable_since)
-            .chain(failed_leaders);
-        starts
-            .map(|since| since.saturating_add(LONGEST_DOUBT))
-            .chain(self.decide_at)
-            .filter(|at| now < *at)
-            .min()
+    /// Plans queries to the sentinels that are new or back, for the calls that began without them.
+    fn cover_waiting_replies(&mut self, now: Instant) {
+        let Some(expected_at) = self.expected_at else {
+            return;
+        };
+
+        let last_read_at = expected_at.min(now);
+        self.roster.cover(now, last_read_at);
+        self.roster.cover(now, expected_at);
     }
 
-    /// Returns when a sentinel is to be asked next. It is asked often while it may name another primary soon, and send no
-    /// event for that.
-    pub(crate) fn next_query(&self, key: usize, is_subscribed: bool) -> Option<Instant> {
-        let sentinel = self.roster.get(key)?;
-        let expects_change =
-            started_at(sentinel).is_some() || (!is_subscribed && sentinel.unusable_since.is_some());
-        Some(
-            sentinel
-                .schedule
-                .next(if expects_change && sentinel.replies() {
-                    SHORT_INTERVAL
-                } else {
-                    INTERVAL
-                }),
-        )
+    /// Acts on a change of the epoch between two reports of one sentinel.
+    fn compare_epochs(&mut self, last: &SentinelReport, reported: &Configuration) {
+        // The sentinel was set up again. Epochs from before that cannot be compared with new ones.
+        if reported.epoch < last.epoch {
+            self.roster.forget_failed();
+        }
+
+        let Some(in_use) = &mut self.in_use else {
+            return;
+        };
+        let has_same_primary = last.primary == in_use.primary && reported.primary == in_use.primary;
+        let was_up_to_date = last.epoch >= in_use.epoch;
+        let has_higher_epoch = reported.epoch > last.epoch;
+
+        // Between the two reports, one failover has left this primary and another has returned to
+        // it.
+        if has_same_primary && was_up_to_date && has_higher_epoch {
+            in_use.epoch = reported.epoch;
+            self.term += 1;
+        }
     }
 
-    /// Notes that a query is being sent, and returns what it asks for.
-    pub(crate) fn begin_query(&mut self, now: Instant, key: usize) -> Query {
-        self.roster
-            .get_mut(key)
-            .into_iter()
-            .for_each(|it| it.schedule.on_asked(now));
-        let query = |it| Query {
-            listed: self.listed(now, it),
-            has_replicas: self.needs_replicas(now, it),
-        };
-        self.roster.get(key).map_or(Query::ALL, query)
-    }
+    /// Stores a verdict. A new term begins with a failover, and with each change of the primary.
+    fn adopt(&mut self, verdict: &Verdict) {
+        let is_failover = *verdict == Verdict::Failover;
+        if is_failover && !self.is_failover {
+            self.term += 1;
+        }
+        self.is_failover = is_failover;
 
-    /// Whether a sentinel is to list the replicas. That one of them is left out holds only for as long as a report does.
-    fn needs_replicas(&self, now: Instant, sentinel: &Sentinel) -> bool {
-        let Some((listed_at, list)) = &sentinel.replicas else {
-            return true;
+        let Verdict::Primary(primary) = verdict else {
+            return;
         };
-        let round_trips = || {
-            self.roster
-                .sentinels
-                .iter()
-                .filter(|it| it.failure.is_none())
-                .map(|it| it.round_trip)
-        };
-        let are_all_prompt = self.is_complete()
-            && !self.roster.sentinels.iter().any(Sentinel::is_pending)
-            && round_trips().max() <= round_trips().min().map(|least| least + REPLY_MARGIN);
-        let Ok(list) = list else {
-            return false;
-        };
+        let epoch = self.highest_epoch(primary);
 
-        let is_healthy = |replica: &ListedReplica| {
-            let has_link = matches!(replica.link, Link::Up { .. } | Link::Unknown);
-            has_link && replica.contact == Contact::Replies
-        };
-        let may_leave_out = self.leaves_out_replica || !list.iter().all(is_healthy);
-
-        // While all sentinels are prompt, no reply needs the list. It is kept recent for the case
-        // that they all fail.
-        let max_age = match (are_all_prompt, may_leave_out) {
-            (false, true) => Duration::ZERO,
-            (false, false) | (true, true) => INTERVAL,
-            (true, false) => IDLE_LIST_INTERVAL,
-        };
-        now.saturating_since(*listed_at) >= max_age
+        if let Some(in_use) = &mut self.in_use {
+            if in_use.primary == *primary {
+                // The epoch goes down if the sentinels are set up again. Only a new term raises it.
+                in_use.epoch = in_use.epoch.min(epoch);
+                return;
+            }
+            self.term += 1;
+        }
+        self.in_use = Some(Configuration {
+            primary: primary.clone(),
+            epoch,
+        });
     }
 
     /// Passes the lists of replicas to their rule, and returns what replaces a missing sentinel.
     fn update_fallback(&mut self) -> Fallback {
-        let primary = self.primary.as_ref().map(|(primary, _)| primary);
-        let Some(reports) = primary.and_then(|it| self.roster.replica_reports(it)) else {
+        let in_use = self.in_use.as_ref();
+        let Some(reports) = in_use.and_then(|it| self.roster.replica_reports(&it.primary)) else {
             return match self.roster.refusal() {
                 Some(_) => Fallback::Forbidden,
                 None => Fallback::Unknown,
@@ -364,6 +284,38 @@ impl SentinelMachine {
         let candidates = self.replica_rule.update(&reports);
         self.leaves_out_replica = candidates.leaves_out_any();
         Fallback::Replicas(candidates)
+    }
+}
+
+/// Outputs.
+impl SentinelMachine {
+    pub(crate) const fn roster(&self) -> &Roster {
+        &self.roster
+    }
+
+    /// Returns how long the last connection to any sentinel took to open.
+    pub(crate) const fn open_time(&self) -> Option<Duration> {
+        self.open_time
+    }
+
+    /// Returns when the verdict may change without an input.
+    pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        let unusable_primaries = self.roster.iter().filter_map(Sentinel::unusable_since);
+        let failed = self.roster.iter().filter(|it| it.has_failed());
+        let failed_leaders = failed.filter_map(Sentinel::failover_reported_at);
+        let ends_of_waits = unusable_primaries
+            .chain(failed_leaders)
+            .map(|since| since.saturating_add(AGREEMENT_TIMEOUT));
+
+        let deadlines = ends_of_waits.chain(self.decide_at);
+        deadlines.filter(|at| now < *at).min()
+    }
+
+    /// Returns when a sentinel is to be asked next.
+    pub(crate) fn next_query(&self, key: usize, is_subscribed: bool) -> Option<Instant> {
+        let sentinel = self.roster.get(key)?;
+        let interval = query_plan::interval(sentinel, is_subscribed);
+        Some(sentinel.schedule().next(interval))
     }
 
     /// Returns a warning if stale entries of sentinels would let the next failure stop all calls.
@@ -378,166 +330,213 @@ impl SentinelMachine {
         ))
     }
 
-    /// Whether each sentinel vouches, or has yet to give its first report.
-    fn is_complete(&self) -> bool {
-        let (all, needed) = (
-            &self.roster.sentinels,
-            self.roster.known().max(self.roster.quorum()),
-        );
-        let pending = all.iter().filter(|it| it.is_pending()).count();
-        self.roster.replying() + pending >= needed
-            && all.iter().all(|it| self.vouches(it) || !it.replies())
-    }
-
-    /// Whether a sentinel replies, and has neither replaced the primary in use nor begun a failover.
-    fn vouches(&self, sentinel: &Sentinel) -> bool {
-        let reports = sentinel
-            .report()
-            .filter(|it| sentinel.replies() && it.stage != FailoverStage::Started);
-        reports
-            .zip(self.primary.as_ref())
-            .is_some_and(|(it, (primary, epoch))| it.primary == *primary || it.epoch < *epoch)
-    }
-
-    /// Returns how many sentinels this one has listed, with itself, or `None` if it is to list them in any case: one that
-    /// fails may be back at another address.
-    fn listed(&self, now: Instant, sentinel: &Sentinel) -> Option<usize> {
-        let has_failures = self.roster.sentinels.iter().any(|it| it.failure.is_some());
-        match sentinel.listing.as_ref()? {
-            (at, Listing { peers: Ok(_), .. })
-                if has_failures && now.saturating_since(*at) >= INTERVAL =>
-            {
-                None
-            }
-            (
-                _,
-                Listing {
-                    peers: Ok(peers), ..
-                },
-            ) => Some(peers.len() + 1),
-            _ => Some(sentinel.report()?.sentinels),
-        }
-    }
-
     /// Returns the primary that most sentinels name, if that is not this one.
     pub(crate) fn majority_against(&self, primary: &Primary) -> Option<&Primary> {
-        let is_majority =
-            |other: &&Primary| *other != primary && 2 * self.votes(other) > self.roster.known();
         self.roster
-            .sentinels
             .iter()
             .filter_map(Sentinel::primary)
-            .find(is_majority)
+            .filter(|other| *other != primary)
+            .find(|other| 2 * self.votes(other) > self.roster.known())
     }
 
-    fn decide(&mut self, now: Instant) -> Verdict {
-        let is_recent = |since| now.saturating_since(since) < LONGEST_DOUBT;
-        let is_asking = self.roster.sentinels.iter().any(Sentinel::is_pending);
-        let has_quorum = || self.roster.replying() >= self.roster.quorum().max(2);
-        if is_asking
-            && self.primary.is_none()
-            && !has_quorum()
-            && self.decide_at.is_none_or(|at| now < at)
-        {
+    fn list_demand(&self) -> ListDemand {
+        let all_reply = self.is_complete() && !self.roster.has_pending();
+        ListDemand {
+            are_all_prompt: all_reply && query_plan::have_similar_round_trips(&self.roster),
+            leaves_out_replica: self.leaves_out_replica,
+        }
+    }
+}
+
+/// Which replies count.
+impl SentinelMachine {
+    /// Returns until when the reports of all sentinels that have not failed cover replies.
+    fn all_cover_until(&self, now: Instant) -> Option<Instant> {
+        if self.is_failover || self.roster.has_pending() {
+            return None;
+        }
+
+        // If all sentinels have failed, there is no report to wait for.
+        let ends = self.roster.not_failed().filter_map(Sentinel::covers_until);
+        Some(ends.min().unwrap_or(now))
+    }
+
+    /// Returns the address of each sentinel, and until when its report covers replies.
+    fn each_covers_until(&self) -> Vec<(Arc<str>, Option<Instant>)> {
+        let entry = |sentinel: &Sentinel| {
+            let until = if self.rules_out_failover(sentinel) {
+                sentinel.covers_until()
+            } else {
+                None
+            };
+            (Arc::clone(sentinel.name()), until)
+        };
+        self.roster.iter().map(entry).collect()
+    }
+
+    /// Returns whether each sentinel of the deployment rules out a failover, or is pending.
+    fn is_complete(&self) -> bool {
+        let needed = self.roster.known().max(self.roster.quorum());
+        let pending = self.roster.iter().filter(|it| it.is_pending()).count();
+        if self.roster.replying() + pending < needed {
+            return false;
+        }
+
+        let mut replying = self.roster.iter().filter(|it| it.replies());
+        replying.all(|it| self.rules_out_failover(it))
+    }
+
+    /// Returns whether a sentinel replies, and has neither replaced the primary in use nor begun a
+    /// failover.
+    fn rules_out_failover(&self, sentinel: &Sentinel) -> bool {
+        let Some(in_use) = &self.in_use else {
+            return false;
+        };
+        let Some(report) = sentinel.report() else {
+            return false;
+        };
+        if sentinel.has_failed() || report.stage == FailoverStage::Started {
+            return false;
+        }
+
+        // With a lower epoch, another address is that of a former primary.
+        let is_outdated = report.epoch < in_use.epoch;
+        report.primary == in_use.primary || is_outdated
+    }
+
+    /// Returns the sentinels that reply and name the primary in use.
+    fn agreeing(&self) -> impl Iterator<Item = &Sentinel> {
+        self.roster
+            .not_failed()
+            .filter(|it| it.primary().is_some_and(|named| self.is_in_use(named)))
+    }
+}
+
+/// Which server is the primary.
+impl SentinelMachine {
+    /// Returns the verdict that follows from the reports, by the rules of [`SentinelMachine`].
+    fn decide(&self, now: Instant) -> Verdict {
+        if self.awaits_first_reports(now) {
             return Verdict::Undecided;
         }
         let Some((latest, mut primary)) = self.latest() else {
             return Verdict::NoSentinel;
         };
-        if let Some(since) = latest.unusable_since {
-            if is_recent(since) && self.roster.replying() >= (2 * self.votes(primary)).max(1) {
-                return Verdict::Failover;
-            }
-            primary = self.majority_against(primary).unwrap_or(primary);
-        }
-        let reports = self.roster.sentinels.iter().filter_map(Sentinel::report);
-        let epoch = reports
-            .filter(|it| it.primary == *primary)
-            .map(|it| it.epoch)
-            .max()
-            .unwrap_or(0);
-        // A sentinel with an older epoch and another address replaces a former primary.
-        let replaces = |it: &Sentinel| {
-            started_at(it).is_some_and(|at| it.replies() || is_recent(at))
-                && it
-                    .report()
-                    .is_some_and(|report| report.primary == *primary || report.epoch >= epoch)
-        };
-        if self.roster.sentinels.iter().any(replaces) {
+
+        let unusable_since = latest.unusable_since();
+        let is_newly_unusable = unusable_since.is_some_and(|since| is_recent(now, since));
+        if is_newly_unusable && self.is_disputed(primary) {
             return Verdict::Failover;
         }
-        let has_reports = self.roster.sentinels.iter().any(Sentinel::replies);
-        if is_asking && (!has_reports || latest.unusable_since.is_some_and(is_recent)) {
+        if unusable_since.is_some()
+            && let Some(other) = self.majority_against(primary)
+        {
+            primary = other;
+        }
+
+        if self.is_being_replaced(now, primary) {
+            return Verdict::Failover;
+        }
+
+        // A sentinel that is pending may yet name a primary that can be used.
+        let has_replying = self.roster.has_replying();
+        let needs_more_reports = !has_replying || is_newly_unusable;
+        if needs_more_reports && self.roster.has_pending() {
             return Verdict::Undecided;
         }
-        if !has_reports {
-            return Verdict::NoSentinel;
+
+        if has_replying {
+            Verdict::Primary(primary.clone())
+        } else {
+            Verdict::NoSentinel
         }
-        let primary = primary.clone();
-        match &mut self.primary {
-            Some((last, known)) if *last == primary => *known = epoch.min(*known),
-            last => {
-                self.term += u64::from(last.replace((primary.clone(), epoch)).is_some());
-            }
-        }
-        Verdict::Primary(primary)
     }
 
-    /// Returns the sentinel with the latest configuration, and its primary. Among equals the first in the list wins.
-    fn latest(&self) -> Option<(&Sentinel, &Primary)> {
-        let reports = self
-            .roster
-            .sentinels
+    /// Returns whether the first verdict still waits for a quorum, of at least two sentinels.
+    fn awaits_first_reports(&self, now: Instant) -> bool {
+        if self.in_use.is_some() || !self.roster.has_pending() {
+            return false;
+        }
+
+        let has_quorum = self.roster.replying() >= self.roster.quorum().max(2);
+        let has_timed_out = self.decide_at.is_some_and(|at| now >= at);
+        !has_quorum && !has_timed_out
+    }
+
+    /// Returns whether at least half of the sentinels that reply name another primary.
+    fn is_disputed(&self, primary: &Primary) -> bool {
+        let replying = self.roster.replying();
+        replying > 0 && 2 * self.votes(primary) <= replying
+    }
+
+    /// Returns whether a sentinel leads a failover of this primary.
+    fn is_being_replaced(&self, now: Instant, primary: &Primary) -> bool {
+        let epoch = self.highest_epoch(primary);
+
+        // A leader that we cannot ask may go on with its failover.
+        let is_leader = |sentinel: &&Sentinel| match sentinel.failover_reported_at() {
+            Some(reported_at) => sentinel.replies() || is_recent(now, reported_at),
+            None => false,
+        };
+
+        // A leader with a lower epoch and another address replaces a former primary.
+        self.roster
             .iter()
-            .rev()
-            .filter_map(|it| Some((it, it.report()?)));
-        let latest = reports.max_by_key(|(sentinel, SentinelReport { epoch, primary, .. })| {
-            let is_in_use = self
-                .primary
-                .as_ref()
-                .is_some_and(|(used, _)| used == primary);
-            (
-                *epoch,
-                self.votes(primary),
-                sentinel.unusable_since.is_none(),
-                is_in_use,
-            )
-        });
-        latest.map(|(sentinel, report)| (sentinel, &report.primary))
+            .filter(is_leader)
+            .filter_map(Sentinel::report)
+            .any(|report| report.primary == *primary || report.epoch >= epoch)
+    }
+
+    /// Returns the sentinel with the latest configuration, and its primary. Among equals the first
+    /// in the list wins.
+    fn latest(&self) -> Option<(&Sentinel, &Primary)> {
+        let reports = self.roster.iter().filter_map(|it| Some((it, it.report()?)));
+
+        // `max_by_key` returns the last among equals.
+        let (sentinel, report) = reports.rev().max_by_key(|(sentinel, report)| ReportRank {
+            epoch: report.epoch,
+            votes: self.votes(&report.primary),
+            is_usable: sentinel.unusable_since().is_none(),
+            is_in_use: self.is_in_use(&report.primary),
+        })?;
+        Some((sentinel, &report.primary))
+    }
+
+    /// Returns the highest epoch of the reports that name this primary.
+    fn highest_epoch(&self, primary: &Primary) -> u64 {
+        self.roster
+            .iter()
+            .filter_map(Sentinel::report)
+            .filter(|report| report.primary == *primary)
+            .map(|report| report.epoch)
+            .fold(0, u64::max)
     }
 
     /// Counts the sentinels that reply and name this primary.
     fn votes(&self, primary: &Primary) -> usize {
-        self.roster.count(|it| it.primary() == Some(primary))
+        self.roster.count(|it| it.names(primary))
+    }
+
+    fn is_in_use(&self, primary: &Primary) -> bool {
+        self.in_use
+            .as_ref()
+            .is_some_and(|it| it.primary == *primary)
     }
 }
 
-/// Returns when a sentinel was last asked, if it has reported then that it replaces its primary.
-fn started_at(sentinel: &Sentinel) -> Option<Instant> {
-    sentinel
-        .report
-        .as_ref()
-        .filter(|(_, report)| report.stage == FailoverStage::Started)
-        .map(|(at, _)| *at)
+/// Returns whether the sentinels still have time to agree, after something that happened at
+/// `since`.
+fn is_recent(now: Instant, since: Instant) -> bool {
+    now.saturating_since(since) < AGREEMENT_TIMEOUT
 }
 
-/// How often a sentinel is asked while there are no calls. Not every change has an event.
-pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
+/// How long the first verdict waits for more reports. A request to a former primary would fail with
+/// an unknown result.
+pub(crate) const FIRST_REPORTS_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// How often a sentinel lists its replicas while all is healthy. It asks them as often itself.
-const IDLE_LIST_INTERVAL: Duration = Duration::from_secs(10);
-
-/// How often a sentinel is asked while it is expected to name another primary.
-const SHORT_INTERVAL: Duration = Duration::from_millis(100);
-
-/// How long the first verdict waits for more reports. A request to a former primary would fail with an unknown result.
-pub(crate) const FIRST_REPORTS: Duration = Duration::from_millis(100);
-
-/// How long requests wait for sentinels that disagree, or whose leader has failed. They spread a new primary in two seconds.
-const LONGEST_DOUBT: Duration = Duration::from_secs(5);
-
-/// A report that has taken longer shows a pause of the client or the sentinel, and not their distance.
-const LONGEST_ROUND_TRIP: Duration = Duration::from_secs(1);
+/// How long requests wait for sentinels that disagree, or whose leader has failed. They spread a
+/// new primary in two seconds.
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 #[path = "primary_tests.rs"]

@@ -1,7 +1,7 @@
 use redlock_core::{CauseKind, Problem};
 
-use super::super::Peer;
-use super::super::replicas::{Write, WriteKind};
+use super::super::replicas::{Contact, Link, ListedReplica, Write, WriteKind};
+use super::super::{Listing, Peer};
 use super::*;
 
 const OLD: u16 = 1;
@@ -36,6 +36,20 @@ fn report((epoch, port, stage): (u64, u16, FailoverStage)) -> SentinelReport {
     }
 }
 
+fn without_listing(report: SentinelReport) -> QueryReply {
+    QueryReply {
+        report,
+        listing: None,
+    }
+}
+
+fn with_listing(report: SentinelReport, listing: Listing) -> QueryReply {
+    QueryReply {
+        report,
+        listing: Some(listing),
+    }
+}
+
 /// Passes a report, and returns the verdict.
 fn tell(
     machine: &mut SentinelMachine,
@@ -43,7 +57,7 @@ fn tell(
     key: usize,
     said: (u64, u16, FailoverStage),
 ) -> Verdict {
-    machine.on_report(at(now), key, at(now), (report(said), None));
+    machine.on_report(at(now), key, at(now), without_listing(report(said)));
     decide(machine, now)
 }
 
@@ -64,20 +78,15 @@ fn list(machine: &mut SentinelMachine, key: usize, id: &str, others: &[&str]) {
         sentinels: others.len() + 1,
         ..report((5, OLD, FailoverStage::None))
     };
-    machine.on_report(at(0), key, at(0), (report, Some(listing)));
+    machine.on_report(at(0), key, at(0), with_listing(report, listing));
 }
 
 fn followed(machine: &SentinelMachine) -> Vec<&str> {
-    machine
-        .roster
-        .sentinels
-        .iter()
-        .map(|it| &*it.name)
-        .collect()
+    machine.roster.iter().map(|it| &**it.name()).collect()
 }
 
 fn decide(machine: &mut SentinelMachine, now: u64) -> Verdict {
-    machine.view(at(now)).verdict
+    machine.update_view(at(now)).verdict
 }
 
 fn with_url(names: &[&str]) -> SentinelMachine {
@@ -97,22 +106,28 @@ fn fail(machine: &mut SentinelMachine, key: usize) {
 }
 
 #[test]
-fn sentinels_vouch_for_50_ms_from_the_earliest_query_and_are_incomplete_after_a_failure() {
+fn reports_cover_50_ms_from_the_earliest_query_and_are_incomplete_after_a_failure() {
     let mut machine = agreed();
     for (key, asked_at) in [(0, 900), (1, 700), (2, 800), (0, 100)] {
         machine.on_report(
             at(1_000),
             key,
             at(asked_at),
-            (report((5, OLD, FailoverStage::None)), None),
+            without_listing(report((5, OLD, FailoverStage::None))),
         );
     }
     for (key, until) in [(1, 750), (2, 850), (0, 950)] {
-        assert_eq!(machine.view(at(1_000)).vouched_until, Some(at(until)));
-        assert_eq!(machine.view(at(1_000)).is_complete, key == 1);
+        assert_eq!(
+            machine.update_view(at(1_000)).vouched_until,
+            Some(at(until))
+        );
+        assert_eq!(machine.update_view(at(1_000)).is_complete, key == 1);
         fail(&mut machine, key);
     }
-    assert_eq!(machine.view(at(1_000)).vouched_until, Some(at(1_000)));
+    assert_eq!(
+        machine.update_view(at(1_000)).vouched_until,
+        Some(at(1_000))
+    );
 }
 
 #[test]
@@ -123,7 +138,7 @@ fn first_verdict_does_not_wait_long_for_a_silent_sentinel_but_replies_do() {
         Verdict::Undecided
     );
     assert_eq!(machine.next_timeout(at(10)), Some(at(110)));
-    let view = machine.view(at(110));
+    let view = machine.update_view(at(110));
     assert_eq!((view.verdict, view.vouched_until), (uses(OLD), None));
 }
 
@@ -165,12 +180,12 @@ fn failover_lasts_until_the_promotion() {
         tell(&mut machine, 61_000, 2, (6, NEW, FailoverStage::Promoted)),
         uses(NEW)
     );
-    assert!(machine.view(at(61_000)).is_reconfiguring);
+    assert!(machine.update_view(at(61_000)).is_reconfiguring);
     assert_eq!(
         tell(&mut machine, 62_000, 2, (6, NEW, FailoverStage::None)),
         uses(NEW)
     );
-    assert!(!machine.view(at(62_000)).is_reconfiguring);
+    assert!(!machine.update_view(at(62_000)).is_reconfiguring);
 }
 
 #[test]
@@ -261,7 +276,7 @@ const ALONE: Knows = Knows {
 };
 
 impl Knows {
-    fn reply(self) -> (SentinelReport, Option<Listing>) {
+    fn reply(self) -> QueryReply {
         let peer = |id: char| Peer {
             id: id.to_string().into(),
             host: id.to_string().into(),
@@ -294,7 +309,7 @@ impl Knows {
             id: Some(self.id.to_string().into()),
             peers: Ok(peers),
         };
-        (report, Some(listing))
+        with_listing(report, listing)
     }
 
     fn tell(self, machine: &mut SentinelMachine, key: usize) {
@@ -314,7 +329,11 @@ fn reaching_only(sentinel: Knows) -> SentinelMachine {
 
 fn needed_replicas(machine: &mut SentinelMachine) -> usize {
     let grant = Write::covered_by_reports(WriteKind::Grant);
-    machine.view(at(9_000)).candidates().unwrap().needed(grant)
+    machine
+        .update_view(at(9_000))
+        .candidates()
+        .unwrap()
+        .needed(grant)
 }
 
 #[test]
@@ -345,8 +364,8 @@ fn peers_count_for_three_seconds_after_their_last_reply() {
     let mut machine = reaching_only(sentinel);
 
     for (now, needed) in [(2_000, 0), (2_001, 1)] {
-        let (report, _) = sentinel.reply();
-        machine.on_report(at(now), 0, at(now), (report, None));
+        let report = sentinel.reply().report;
+        machine.on_report(at(now), 0, at(now), without_listing(report));
         assert_eq!(needed_replicas(&mut machine), needed);
     }
 }
@@ -393,7 +412,7 @@ fn lists_of_removed_sentinels_are_forgotten_but_not_on_the_word_of_a_lone_new_on
             needed,
             "{id}, quorum {quorum}"
         );
-        assert_eq!(machine.view(at(9_000)).is_complete, quorum == 1);
+        assert_eq!(machine.update_view(at(9_000)).is_complete, quorum == 1);
     }
 }
 
@@ -464,7 +483,7 @@ fn majority_wins_against_a_later_primary_that_cannot_be_used() {
     assert_eq!(decide(&mut machine, 5_009), Verdict::Failover);
     assert_eq!(decide(&mut machine, 5_010), uses(OLD));
     assert!(
-        !machine.view(at(5_010)).is_complete,
+        !machine.update_view(at(5_010)).is_complete,
         "the first sentinel may be right"
     );
     machine.on_dialled(at(5_011), &primary(OLD), true);

@@ -1,4 +1,10 @@
-//! Keeps the list of the sentinels that are followed: those of the URL, and those that these name. Does no I/O.
+//! Keeps the list of the sentinels that are followed: those of the URL, and those that these name.
+//! Does no I/O.
+//!
+//! A sentinel is *pending* until its first report or failure. From then on, it *replies* or has
+//! *failed*. Its *peers* are the other sentinels that it lists.
+
+mod sentinel;
 
 use std::cmp;
 use std::collections::BTreeSet;
@@ -7,60 +13,44 @@ use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Instant, Party};
 
-use super::replicas::{Electorate, Reports, SentinelList};
-use super::schedule::Schedule;
-use super::{FailoverStage, Listing, Peer, Primary, ReplicaList, SentinelReport};
+use self::sentinel::ReplyEffect;
+pub(crate) use self::sentinel::Sentinel;
+use super::replicas::{Electorate, Reports};
+use super::{Peer, Primary, QueryReply, SentinelReport};
 
 /// The sentinels that are followed.
 ///
-/// - An address of the URL is followed for ever. It may be that of a load balancer, and so lead to another sentinel with
-///   each connection.
-/// - A sentinel that another one names is followed unless an address of the URL leads to it. It is dropped when it fails and
-///   no other one names it. So `SENTINEL RESET`, which empties a list for two seconds, drops none that works.
-/// - A sentinel that another one reports as down counts as failed until its first report, so no call waits for it.
+/// - An address of the URL is followed for ever. It may be that of a load balancer, and so lead to
+///   another sentinel with each connection.
+/// - A sentinel that another one names is followed unless an address of the URL leads to it. It is
+///   dropped when it fails and no other one names it. So `SENTINEL RESET`, which empties a list for
+///   two seconds, drops none that works.
+/// - A sentinel that another one reports as down counts as failed until its first report, so no
+///   call waits for it.
 #[derive(Debug)]
 pub(crate) struct Roster {
     /// Those of the URL come first.
-    pub(crate) sentinels: Vec<Sentinel>,
+    sentinels: Vec<Sentinel>,
     next_key: usize,
 }
 
-/// What is known of the sentinel at one address.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Sentinel {
-    /// Its place in the URL, or a higher number that is used once.
-    pub(crate) key: usize,
-    pub(crate) name: Arc<str>,
-    /// Set if its address is not from the URL.
-    pub(crate) found: Option<Peer>,
-    /// Its `SENTINEL MYID`, or the id that another sentinel lists for its address.
-    pub(crate) id: Option<Arc<str>>,
-    /// Its last report, with the time at which the query was sent.
-    pub(crate) report: Option<(Instant, SentinelReport)>,
-    /// The other sentinels that it knows, with the time at which the query was sent.
-    pub(crate) listing: Option<(Instant, Listing)>,
-    /// The replicas of the primary in its report, with the time at which the query was sent.
-    pub(crate) replicas: Option<(Instant, ReplicaList)>,
-    /// Its list of sentinels has become shorter under the same id, as after `SENTINEL RESET`.
-    pub(crate) was_reset: bool,
-    /// Why it cannot be asked.
-    pub(crate) failure: Option<Cause>,
-    /// Since when the primary of its report cannot be reached.
-    pub(crate) unusable_since: Option<Instant>,
-    /// How long its last report took.
-    pub(crate) round_trip: Duration,
-    pub(crate) schedule: Schedule,
+/// Whether all sentinels can be asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reachability {
+    /// There is no report, or a sentinel is pending.
+    Unknown,
+    All,
+    /// Fewer sentinels reply than there are.
+    Partial,
 }
 
+/// Inputs.
 impl Roster {
-    pub(crate) fn new(names: impl Iterator<Item = Arc<str>>) -> Self {
+    /// Makes a roster for the addresses of a URL. Their indexes are their keys.
+    pub(super) fn new(names: impl Iterator<Item = Arc<str>>) -> Self {
         let sentinels: Vec<_> = names
             .enumerate()
-            .map(|(key, name)| Sentinel {
-                key,
-                name,
-                ..Sentinel::default()
-            })
+            .map(|(key, name)| Sentinel::new(key, name))
             .collect();
         Self {
             next_key: sentinels.len(),
@@ -68,167 +58,269 @@ impl Roster {
         }
     }
 
-    /// Whether a reply is from this deployment: it has the id of a known sentinel, or names the primary that one names.
-    pub(crate) fn recognises(&self, (report, listing): &(SentinelReport, Option<Listing>)) -> bool {
-        let id = listing.as_ref().and_then(|listing| listing.id.as_ref());
-        self.sentinels.iter().any(|it| {
-            (id.is_some() && it.id.as_ref() == id) || it.primary() == Some(&report.primary)
-        })
+    pub(super) fn get_mut(&mut self, key: usize) -> Option<&mut Sentinel> {
+        self.sentinels.iter_mut().find(|it| it.key() == key)
     }
 
-    pub(crate) fn get(&self, key: usize) -> Option<&Sentinel> {
-        self.sentinels.iter().find(|it| it.key == key)
+    /// Stores the reply of a sentinel. Returns `None` if that sentinel has been dropped.
+    pub(super) fn on_reply(
+        &mut self,
+        now: Instant,
+        key: usize,
+        asked_at: Instant,
+        reply: QueryReply,
+    ) -> Option<ReplyEffect> {
+        // A load balancer may lead to a sentinel that is known under another address. If its
+        // primary cannot be reached, the wait for that primary must not begin again.
+        let unusable_since = self
+            .iter()
+            .filter(|it| is_sender(it, &reply) && it.names(&reply.report.primary))
+            .find_map(Sentinel::unusable_since);
+
+        let sentinel = self.get_mut(key)?;
+        Some(sentinel.on_reply(now, asked_at, reply, unusable_since))
     }
 
-    pub(crate) fn get_mut(&mut self, key: usize) -> Option<&mut Sentinel> {
-        self.sentinels.iter_mut().find(|it| it.key == key)
+    /// Notes whether a connection to this primary was opened.
+    pub(super) fn on_dialled(&mut self, now: Instant, primary: &Primary, is_open: bool) {
+        for sentinel in &mut self.sentinels {
+            if sentinel.names(primary) {
+                sentinel.on_primary_dialled(now, is_open);
+            }
+        }
     }
 
-    /// Adds and drops sentinels after a listing or a failure. `former` is what was known of a sentinel to which an address of
-    /// the URL does not lead any more.
-    pub(crate) fn update(&mut self, former: Option<&Sentinel>) {
-        let replying = || self.sentinels.iter().filter(|it| it.replies());
-        if replying().next().is_none() {
+    /// Plans the queries for a reply of the primary that was read at `reply_at`, or is expected
+    /// then.
+    pub(super) fn cover(&mut self, now: Instant, reply_at: Instant) {
+        for sentinel in &mut self.sentinels {
+            if !sentinel.has_failed() {
+                sentinel.schedule_mut().cover(now, reply_at);
+            }
+        }
+    }
+
+    /// Adds and drops sentinels after a listing or a failure. `former` is what was known of a
+    /// sentinel to which an address of the URL does not lead any more.
+    pub(super) fn update(&mut self, former: Option<&Sentinel>) {
+        // While no sentinel replies, nothing shows which of them have been removed.
+        if !self.has_replying() {
             return;
         }
-        let listed: Vec<Peer> = replying().flat_map(Sentinel::peers).cloned().collect();
-        let in_url: Vec<_> = replying()
-            .filter(|it| it.found.is_none())
-            .filter_map(|it| it.id.clone())
-            .collect();
-        self.sentinels.retain(|it| {
-            it.found.is_none()
-                || (it.id.as_ref().is_none_or(|id| !in_url.contains(id))
-                    && (it.failure.is_none() || listed.iter().any(|peer| peer.name() == it.name)))
-        });
+
+        let replying = self.iter().filter(|it| it.replies());
+        let listed: Vec<Peer> = replying.flat_map(Sentinel::peers).cloned().collect();
+
+        self.drop_unneeded(&listed);
         for peer in &listed {
-            let (name, id) = (peer.name(), Some(Arc::clone(&peer.id)));
-            let has_address = |it: &Sentinel| it.name == name;
-            if self.sentinels.len() >= MOST_SENTINELS
-                || self
-                    .sentinels
-                    .iter()
-                    .any(|it| has_address(it) || (it.id == id && it.failure.is_none()))
-            {
-                continue;
-            }
-            // A sentinel that was followed under another address keeps its report. If it has failed, calls do not wait
-            // for it a second time.
-            let known = former
-                .into_iter()
-                .chain(&self.sentinels)
-                .find(|it| it.id == id);
-            let Sentinel {
-                report,
-                replicas,
-                failure,
-                unusable_since,
-                ..
-            } = known.cloned().unwrap_or_default();
-            let (key, found) = (self.next_key, Some(peer.clone()));
-            let new = Sentinel {
-                key,
-                name,
-                found,
-                id,
-                ..Sentinel::default()
-            };
-            self.sentinels.push(Sentinel {
-                report,
-                replicas,
-                failure,
-                unusable_since,
-                ..new
-            });
-            self.next_key += 1;
+            self.add_if_new(peer, former);
         }
+
         let names: Vec<_> = listed.iter().map(|peer| (peer.name(), peer)).collect();
         for sentinel in &mut self.sentinels {
-            let Some((_, peer)) = names.iter().find(|(name, _)| *name == sentinel.name) else {
-                continue;
-            };
-            sentinel.id.get_or_insert_with(|| Arc::clone(&peer.id));
-            if peer.is_down && sentinel.is_pending() {
-                sentinel.failure = Some(Cause::described(
-                    CauseKind::Unreachable,
-                    "another sentinel reports it as down",
-                ));
+            if let Some((_, peer)) = names.iter().find(|(name, _)| name == sentinel.name()) {
+                sentinel.on_listed_as(peer);
             }
         }
     }
 
-    /// Whether an address of the URL has neither given a report nor failed.
-    pub(crate) fn is_asking_url(&self) -> bool {
-        self.sentinels
+    /// Drops each discovered sentinel to which the URL leads too, or which has failed and is not
+    /// listed.
+    fn drop_unneeded(&mut self, listed: &[Peer]) {
+        let ids_in_url: Vec<_> = self
             .iter()
-            .any(|it| it.found.is_none() && it.is_pending())
+            .filter(|it| it.replies() && it.is_in_url())
+            .filter_map(Sentinel::id)
+            .cloned()
+            .collect();
+        let is_listed = |it: &Sentinel| listed.iter().any(|peer| peer.name() == *it.name());
+
+        self.sentinels.retain(|sentinel| {
+            if sentinel.is_in_url() {
+                return true;
+            }
+
+            let is_duplicate = sentinel.id().is_some_and(|id| ids_in_url.contains(id));
+            let is_removed = sentinel.has_failed() && !is_listed(sentinel);
+            !is_duplicate && !is_removed
+        });
     }
 
-    /// Whether fewer sentinels reply than there are. `None` while the first report of one is awaited, and before any report.
-    pub(crate) fn lacks_sentinels(&self) -> Option<bool> {
-        let is_known = self.sentinels.iter().any(|it| it.report.is_some());
-        (is_known && !self.sentinels.iter().any(Sentinel::is_pending))
-            .then(|| self.replying() < self.known())
+    /// Adds a peer, unless it is followed at this address, or at another one that has not failed.
+    fn add_if_new(&mut self, peer: &Peer, former: Option<&Sentinel>) {
+        if self.sentinels.len() >= MAX_SENTINELS {
+            return;
+        }
+
+        let name = peer.name();
+        let has_same_id = |it: &Sentinel| it.id() == Some(&peer.id);
+        let is_address_followed = self.iter().any(|it| *it.name() == name);
+        if is_address_followed || self.not_failed().any(has_same_id) {
+            return;
+        }
+
+        // A sentinel that was followed under another address keeps its report.
+        let mut sentinel = Sentinel::discovered(self.next_key, peer);
+        let known = former
+            .into_iter()
+            .chain(self.iter())
+            .find(|it| has_same_id(it));
+        if let Some(known) = known {
+            sentinel.copy_state_from(known);
+        }
+
+        self.sentinels.push(sentinel);
+        self.next_key += 1;
+    }
+
+    /// Drops the reports of the sentinels that have failed.
+    pub(super) fn forget_failed(&mut self) {
+        for sentinel in &mut self.sentinels {
+            if sentinel.has_failed() {
+                sentinel.forget_report();
+            }
+        }
+    }
+
+    /// Drops the replica lists of the sentinels that have failed, if the others list none of these
+    /// sentinels. Replicas that were removed with them would otherwise have to confirm for ever.
+    pub(super) fn forget_removed(&mut self) {
+        let has_old_list = |it: &Sentinel| !it.replies() && it.replicas().is_some();
+        if !self.iter().any(has_old_list) || self.replying() < self.known() {
+            return;
+        }
+
+        // A sentinel that is started in a zone that is cut off lists no others either. It has not
+        // been reset, and falls short of its quorum.
+        let was_reset = self.count(Sentinel::was_reset) > 0;
+        if !was_reset && self.replying() < self.quorum() {
+            return;
+        }
+
+        for sentinel in &mut self.sentinels {
+            if !sentinel.replies() {
+                sentinel.forget_replicas();
+            }
+        }
+    }
+}
+
+/// Outputs.
+impl Roster {
+    pub(crate) fn get(&self, key: usize) -> Option<&Sentinel> {
+        self.iter().find(|it| it.key() == key)
+    }
+
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &Sentinel> {
+        self.sentinels.iter()
+    }
+
+    /// Returns the sentinels that reply or are pending.
+    pub(super) fn not_failed(&self) -> impl Iterator<Item = &Sentinel> {
+        self.iter().filter(|it| !it.has_failed())
+    }
+
+    pub(super) fn has_replying(&self) -> bool {
+        self.iter().any(Sentinel::replies)
+    }
+
+    pub(super) fn has_pending(&self) -> bool {
+        self.iter().any(Sentinel::is_pending)
+    }
+
+    /// Returns whether an address of the URL is pending.
+    pub(crate) fn is_asking_url(&self) -> bool {
+        self.iter().any(|it| it.is_in_url() && it.is_pending())
+    }
+
+    /// Returns whether a reply is from this deployment: it has the id of a known sentinel, or names
+    /// the primary that one names.
+    pub(crate) fn recognises(&self, reply: &QueryReply) -> bool {
+        self.iter()
+            .any(|it| is_sender(it, reply) || it.names(&reply.report.primary))
+    }
+
+    /// Returns the shortest round trip of the sentinels that have not failed, or zero without any.
+    pub(super) fn min_round_trip(&self) -> Duration {
+        let round_trips = self.not_failed().map(Sentinel::round_trip);
+        round_trips.min().unwrap_or_default()
+    }
+
+    /// Returns the median of the sentinels' `down-after-milliseconds`.
+    pub(crate) fn down_after(&self) -> Option<Duration> {
+        let reports = self.iter().filter_map(Sentinel::report);
+        let mut times: Vec<_> = reports.map(|report| report.down_after).collect();
+        times.sort_unstable();
+        times.get(times.len() / 2).copied()
+    }
+
+    pub(crate) fn reachability(&self) -> Reachability {
+        let has_report = self.iter().any(|it| it.report().is_some());
+        if !has_report || self.has_pending() {
+            Reachability::Unknown
+        } else if self.replying() < self.known() {
+            Reachability::Partial
+        } else {
+            Reachability::All
+        }
     }
 
     /// Says which sentinels cannot be asked, and why.
     pub(crate) fn missing(&self) -> Option<Cause> {
-        if self.lacks_sentinels() != Some(true) {
+        if self.reachability() != Reachability::Partial {
             return None;
         }
-        let failed = self
-            .sentinels
-            .iter()
-            .filter_map(|it| Some((Arc::clone(&it.name), it.failure.clone()?)));
-        let mut reasons: Vec<_> = failed
-            .map(|(name, it)| format!("sentinel {name}: {}", it.brief()))
-            .collect();
-        if self.sentinels.len() < self.known() {
-            let refusal = self
-                .sentinels
-                .iter()
-                .find_map(|it| it.listing.as_ref()?.1.peers.as_ref().err());
-            let refusal = refusal.map_or_else(String::new, |it| {
-                format!(", and SENTINEL SENTINELS fails: {}", it.brief())
-            });
+
+        let mut reasons = Vec::new();
+        for sentinel in &self.sentinels {
+            if let Some(failure) = sentinel.failure() {
+                reasons.push(format!("sentinel {}: {}", sentinel.name(), failure.brief()));
+            }
+        }
+
+        let followed = self.sentinels.len();
+        let known = self.known();
+        if followed < known {
+            let why = match self.iter().find_map(Sentinel::listing_failure) {
+                Some(failure) => format!(", and SENTINEL SENTINELS fails: {}", failure.brief()),
+                None => String::new(),
+            };
             reasons.push(format!(
-                "the address names {} of {} sentinels{refusal}",
-                self.sentinels.len(),
-                self.known()
+                "the address names {followed} of {known} sentinels{why}"
             ));
         }
+
+        // There are enough addresses and all of them work, so several lead to the same sentinel.
         if reasons.is_empty() {
+            let replying = self.replying();
             reasons.push(format!(
-                "the addresses lead to {} of {} sentinels",
-                self.replying(),
-                self.known()
+                "the addresses lead to {replying} of {known} sentinels"
             ));
         }
+
         Some(Cause::described(CauseKind::Unreachable, reasons.join("; ")))
     }
 
     /// Returns why the user may not list the replicas, unless any sentinel allows that.
     pub(crate) fn refusal(&self) -> Option<&Cause> {
-        let mut lists = self
-            .sentinels
-            .iter()
-            .filter_map(|it| it.replicas.as_ref())
-            .map(|(_, list)| list);
-        lists.try_fold(None, |_, list| list.as_ref().err().map(Some))?
+        let mut refusal = None;
+        for list in self.iter().filter_map(Sentinel::replicas) {
+            match &list.value {
+                Ok(_) => return None,
+                Err(cause) => refusal = Some(cause),
+            }
+        }
+        refusal
     }
 
     /// Says for each sentinel why it has not named a primary.
     pub(crate) fn explain(&self) -> Cause {
-        let failure = |it: &Sentinel| {
-            (
-                Arc::clone(&it.name),
-                it.failure.clone().unwrap_or_else(no_report),
-            )
-        };
-        Cause::join(
-            Party::Sentinel,
-            &self.sentinels.iter().map(failure).collect::<Vec<_>>(),
-        )
+        let mut failures = Vec::new();
+        for sentinel in &self.sentinels {
+            let failure = sentinel.failure().cloned().unwrap_or_else(no_report);
+            failures.push((Arc::clone(sentinel.name()), failure));
+        }
+        Cause::join(Party::Sentinel, &failures)
     }
 
     /// Returns how many sentinels there are, also those that are not followed.
@@ -250,11 +342,7 @@ impl Roster {
 
         let has_list = |it: &Sentinel| it.replicas_of(primary).is_some();
         let with_lists = self.distinct(has_list);
-        let is_reconfiguring = with_lists
-            .iter()
-            .filter_map(|it| it.report())
-            .any(|report| report.stage == FailoverStage::Promoted);
-        let mut not_failed = self.sentinels.iter().filter(|it| it.failure.is_none());
+        let is_reconfiguring = with_lists.iter().any(|it| it.is_reconfiguring());
 
         Some(Reports {
             primary: primary.name(),
@@ -264,30 +352,9 @@ impl Roster {
                 .filter_map(|it| it.replicas_of(primary))
                 .collect(),
             all,
-            has_each_list: not_failed.all(has_list),
+            has_each_list: self.not_failed().all(has_list),
             electorate: self.electorate(),
         })
-    }
-
-    /// Drops the lists of the sentinels that have failed, if the others list none of them.
-    pub(crate) fn forget_removed(&mut self) {
-        let has_old_list = |it: &Sentinel| !it.replies() && it.replicas.is_some();
-        if !self.sentinels.iter().any(has_old_list) || self.replying() < self.known() {
-            return;
-        }
-
-        // A sentinel that is started in a zone that is cut off lists no others either. It has not
-        // been reset, and falls short of its quorum.
-        let was_reset = self.count(|it| it.was_reset) > 0;
-        if !was_reset && self.replying() < self.quorum() {
-            return;
-        }
-
-        for sentinel in &mut self.sentinels {
-            if !sentinel.replies() {
-                sentinel.replicas = None;
-            }
-        }
     }
 
     /// Returns whether entries are reported as down, and are so many that the failure of one more
@@ -312,19 +379,20 @@ impl Roster {
         has_stale_entries && alive <= electorate.blocking()
     }
 
+    /// Counts the sentinels that could take part in the election of a failover's leader.
     fn electorate(&self) -> Electorate {
         // The list of a sentinel that has failed counts until `forget_removed` drops it.
         let longest_list = self
             .sentinels
             .iter()
-            .filter(|it| it.replicas.is_some())
+            .filter(|it| it.replicas().is_some())
             .filter_map(|it| Some(it.report()?.sentinels))
             .fold(self.known(), usize::max);
         let shortest_list = self.current_reports().map(|it| it.sentinels).min();
 
         let replying = self.sentinels.iter().filter(|it| it.replies());
         let down = replying.map(Sentinel::peers_down).max().unwrap_or(0);
-        let in_url = self.sentinels.iter().filter(|it| it.found.is_none());
+        let in_url = self.sentinels.iter().filter(|it| it.is_in_url());
 
         let min_quorum = self.current_reports().map(|it| it.quorum).min();
         Electorate {
@@ -345,7 +413,7 @@ impl Roster {
 
     /// Returns the reports of the sentinels that reply. If none does, returns the last ones.
     fn current_reports(&self) -> impl Iterator<Item = &SentinelReport> {
-        let have_all_failed = !self.sentinels.iter().any(Sentinel::replies);
+        let have_all_failed = !self.has_replying();
         self.sentinels
             .iter()
             .filter(move |it| it.replies() || have_all_failed)
@@ -365,78 +433,26 @@ impl Roster {
             self.sentinels
                 .iter()
                 .filter(|it| it.replies() && counts(it) && is_included(it))
-                .filter(|it| seen.insert(it.id.as_ref().unwrap_or(&it.name)))
+                .filter(|it| seen.insert(it.id().unwrap_or_else(|| it.name())))
                 .collect()
         };
 
         // An address of the URL without an id may lead to a sentinel that is also followed at the
         // address that it announces. So the two sets cannot be added.
-        let with_id = distinct_among(|it| it.id.is_some());
-        let in_url = distinct_among(|it| it.found.is_none());
+        let with_id = distinct_among(|it| it.id().is_some());
+        let in_url = distinct_among(Sentinel::is_in_url);
         cmp::max_by_key(in_url, with_id, Vec::len)
     }
 
+    /// Counts the sentinels that reply.
     pub(crate) fn replying(&self) -> usize {
         self.count(|_| true)
     }
 }
 
-impl Sentinel {
-    pub(crate) fn report(&self) -> Option<&SentinelReport> {
-        self.report.as_ref().map(|(_, report)| report)
-    }
-
-    pub(crate) fn primary(&self) -> Option<&Primary> {
-        self.report().map(|report| &report.primary)
-    }
-
-    /// Returns its last list of the replicas of this primary.
-    fn replicas_of(&self, primary: &Primary) -> Option<SentinelList<'_>> {
-        if self.primary() != Some(primary) {
-            return None;
-        }
-
-        let (asked_at, list) = self.replicas.as_ref()?;
-        Some(SentinelList {
-            asked_at: *asked_at,
-            replicas: list.as_deref().ok()?,
-            heard_peers: self.peers_heard(*asked_at),
-        })
-    }
-
-    /// Counts the peers that have replied to it within [`MAX_PEER_SILENCE`] before this time.
-    fn peers_heard(&self, at: Instant) -> usize {
-        let Some((listed_at, _)) = &self.listing else {
-            return 0;
-        };
-
-        let list_age = at.saturating_since(*listed_at);
-        self.peers()
-            .iter()
-            .filter(|peer| !peer.is_down)
-            .filter_map(|peer| peer.silence)
-            .filter(|silence| *silence + list_age <= MAX_PEER_SILENCE)
-            .count()
-    }
-
-    fn peers_down(&self) -> usize {
-        self.peers().iter().filter(|peer| peer.is_down).count()
-    }
-
-    pub(crate) const fn replies(&self) -> bool {
-        self.report.is_some() && self.failure.is_none()
-    }
-
-    pub(crate) const fn is_pending(&self) -> bool {
-        self.report.is_none() && self.failure.is_none()
-    }
-
-    fn peers(&self) -> &[Peer] {
-        self.listing
-            .as_ref()
-            .and_then(|(_, listing)| listing.peers.as_deref().ok())
-            .unwrap_or_default()
-    }
+/// Returns whether a reply has the id of this sentinel.
+fn is_sender(sentinel: &Sentinel, reply: &QueryReply) -> bool {
+    reply.id().is_some_and(|id| sentinel.id() == Some(id))
 }
 
 /// Returns the cause for a sentinel that is silent.
@@ -445,8 +461,4 @@ pub(crate) fn no_report() -> Cause {
 }
 
 /// No further sentinels are added to this many. Deployments have three to seven.
-const MOST_SENTINELS: usize = 64;
-
-/// Sentinels ping each other every second, and their lists are up to a second old. A replica counts
-/// as silent only after twice this time, so in a partition the peers are missed first.
-const MAX_PEER_SILENCE: Duration = Duration::from_secs(3);
+const MAX_SENTINELS: usize = 64;

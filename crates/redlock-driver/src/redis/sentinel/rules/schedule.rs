@@ -1,12 +1,15 @@
-//! Decides when one sentinel is asked, and for which replies of the primary its reports vouch. Does no I/O.
+//! Decides when one sentinel is asked, and which replies of the primary its reports cover. Does no
+//! I/O.
 //!
-//! A sentinel takes one step of a failover in each run of its timer, which comes every 50 to 100 ms (`sentinel.c`). It
-//! promotes a replica two steps after it has left the state `wait_start`. So if it reports no later state to a query that
-//! was sent at some time, it promotes no replica in the 100 ms after that time. A reply of the primary that the client has
-//! read in the first half of these was executed before the promotion, and the replicas had the second half to get it.
+//! A sentinel takes one step of a failover in each run of its timer, which comes every 50 to 100 ms
+//! (`sentinel.c`). It promotes a replica two steps after it has left the state `wait_start`. So if
+//! it reports no later state to a query that was sent at some time, it promotes no replica in the
+//! 100 ms after that time. A reply of the primary that the client has read in the first half of
+//! these was executed before the promotion, and the replicas had the second half to get it. The
+//! report *covers* such a reply.
 //!
-//! Both times are read from the client's clock: one before the query is written, and the other after the reply is read. So
-//! a client that is slow or paused only has less evidence.
+//! Both times are read from the client's clock: one before the query is written, and the other
+//! after the reply is read. So a client that is slow or paused only has less evidence.
 
 use std::time::Duration;
 
@@ -24,21 +27,28 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// Plans a query for a reply of the primary that was read at this time, or is expected then.
+    /// Plans a query that covers a reply of the primary that was read at `reply_at`, or is expected
+    /// then.
     pub(crate) fn cover(&mut self, now: Instant, reply_at: Instant) {
-        let is_expected = reply_at > now;
-        self.expected_at = self.expected_at.max(Some(reply_at));
-        if self
+        self.expected_at = Some(self.expected_at.map_or(reply_at, |at| at.max(reply_at)));
+
+        let is_covered = self
             .asked_at
-            .is_some_and(|at| reply_at <= vouched_until(at))
-        {
+            .is_some_and(|at| reply_at <= vouched_until(at));
+        if is_covered {
             return;
         }
-        let pace = self
-            .asked_at
-            .filter(|_| is_expected)
-            .map(|at| at.saturating_add(PACE));
-        self.ask_at(reply_at.saturating_sub(WINDOW).max(pace.unwrap_or(now)));
+
+        // Calls in flight share their queries. A reply that has been read is holding up its caller.
+        let is_in_flight = reply_at > now;
+        let allowed_from = match self.asked_at {
+            Some(asked_at) if is_in_flight => asked_at.saturating_add(BUSY_QUERY_INTERVAL),
+            _ => now,
+        };
+
+        // An earlier query would not cover the reply.
+        let useful_from = reply_at.saturating_sub(COVER_WINDOW);
+        self.ask_at(useful_from.max(allowed_from));
     }
 
     /// Plans a query for this time at the latest.
@@ -49,40 +59,54 @@ impl Schedule {
     /// Notes that a query is being sent.
     pub(crate) fn on_asked(&mut self, now: Instant) {
         self.asked_at = Some(now);
-        self.due_at =
-            (self.expected_at > Some(vouched_until(now))).then(|| now.saturating_add(PACE));
+
+        let expects_later_reply = self.expected_at.is_some_and(|at| at > vouched_until(now));
+        self.due_at = if expects_later_reply {
+            Some(now.saturating_add(BUSY_QUERY_INTERVAL))
+        } else {
+            None
+        };
     }
 
-    /// Notes the first query of a connection. Later ones on the connection before it will have no reply.
+    /// Notes the first query of a connection. Later ones on the connection before it will have no
+    /// reply.
     pub(crate) const fn on_opened(&mut self, asked_at: Instant) {
         self.asked_at = Some(asked_at);
     }
 
     /// Returns when the next query is to be sent, if one is needed after `interval` at the latest.
     pub(crate) fn next(&self, interval: Duration) -> Instant {
-        let regular = self
-            .asked_at
-            .map_or(Instant::EPOCH, |at| at.saturating_add(interval));
+        let Some(asked_at) = self.asked_at else {
+            return AT_ONCE;
+        };
+
+        let regular = asked_at.saturating_add(interval);
         self.due_at.map_or(regular, |due| due.min(regular))
     }
 }
 
-/// Returns until when a report vouches for replies of the primary, if its query was sent at this time.
+/// Returns until when a report covers replies of the primary, if its query was sent at this time.
 pub(crate) const fn vouched_until(asked_at: Instant) -> Instant {
-    asked_at.saturating_add(WINDOW)
+    asked_at.saturating_add(COVER_WINDOW)
 }
 
-/// Returns how many queries may be in flight, given the shortest round trip of their connection. A client or a sentinel that
-/// is short of processor time would otherwise fall behind without a limit, and all reports would be too old.
-pub(crate) const fn most_queries(round_trip: Duration) -> usize {
-    2 + round_trip.as_millis().div_ceil(PACE.as_millis()) as usize
+/// Returns how many queries may be in flight, given the shortest round trip of their connection. A
+/// client or a sentinel that is short of processor time would otherwise fall behind without a
+/// limit, and all reports would be too old.
+pub(crate) const fn max_queries(round_trip: Duration) -> usize {
+    2 + round_trip
+        .as_millis()
+        .div_ceil(BUSY_QUERY_INTERVAL.as_millis()) as usize
 }
+
+/// A deadline that has always passed.
+pub(super) const AT_ONCE: Instant = Instant::EPOCH;
 
 /// Half of the least time from a report without a failover to a promotion.
-const WINDOW: Duration = Duration::from_millis(50);
+const COVER_WINDOW: Duration = Duration::from_millis(50);
 
 /// The time between the queries for calls that are in flight.
-const PACE: Duration = WINDOW.saturating_sub(REPLY_MARGIN);
+const BUSY_QUERY_INTERVAL: Duration = COVER_WINDOW.saturating_sub(REPLY_MARGIN);
 
 /// How much longer than a sentinel the primary may take to reply, without needing a further query.
 pub(crate) const REPLY_MARGIN: Duration = Duration::from_millis(20);

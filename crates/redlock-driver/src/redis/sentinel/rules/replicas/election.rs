@@ -21,7 +21,8 @@ pub(crate) struct Electorate {
 impl Electorate {
     /// Returns how many sentinels are a majority. That is at least one.
     pub(super) fn majority(self) -> usize {
-        // A sentinel that is new or reset lists no peer, but its `quorum` shows that there are some.
+        // A sentinel that is new or reset lists no peer, but its `quorum` shows that there are
+        // some.
         let of_all = self.longest_list.max(self.max_quorum) / 2 + 1;
 
         // Stale entries may outnumber the others for ever, so they raise the number only so far.
