@@ -1,5 +1,7 @@
 //! Connects to the members of a cluster, and asks them for the map of slots.
 
+use std::mem;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -56,7 +58,8 @@ impl Members {
         lock(&self.map)
     }
 
-    /// Opens a connection to a primary. Without `primary`, it gets a new map, and returns the connection that brought it.
+    /// Opens a connection to a primary. Without `primary`, it gets a new map, and returns the
+    /// connection that brought it.
     pub(in crate::redis) async fn connect<R: Connect>(
         &self,
         runtime: &R,
@@ -64,47 +67,63 @@ impl Members {
         attempt: &Attempt,
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
-        let primary = match (primary, pushes) {
-            (Some(primary), _) => primary,
-            (None, None) => return self.refresh(runtime, attempt).await,
-            (None, Some(_)) => {
-                return Err(Cause::described(
-                    CauseKind::Unreachable,
-                    "no shard is known for the key",
-                ));
+        match (primary, pushes) {
+            (Some(primary), _) => {
+                let connected = self
+                    .connect_to_primary(runtime, primary, attempt, pushes)
+                    .await;
+                connected.map_err(|cause| cause.at(Party::Shard, primary))
             }
-        };
+            (None, None) => self.refresh(runtime, attempt).await,
+            // Only the primary of a key sends push messages about it.
+            (None, Some(_)) => Err(Cause::described(
+                CauseKind::Unreachable,
+                "no shard is known for the key",
+            )),
+        }
+    }
+
+    /// Opens a connection to a primary. If that fails, and an outdated map may be the reason, gets
+    /// a new one.
+    async fn connect_to_primary<R: Connect>(
+        &self,
+        runtime: &R,
+        primary: &str,
+        attempt: &Attempt,
+        pushes: Option<&PushSender>,
+    ) -> Result<R::Connection, Cause> {
         let connect = || async {
-            self.server(primary)?
-                .connect(runtime, attempt, pushes)
-                .await
+            let server = self.server(primary)?;
+            server.connect(runtime, attempt, pushes).await
         };
-        let is_known = || self.map().members.contains_key(primary);
-        let was_known = is_known();
-        let mut cause = match connect().await {
+
+        let was_in_map = self.map().has_member(primary);
+        let cause = match connect().await {
             Ok(connection) => return Ok(connection),
             Err(cause) => cause,
         };
-        // An unreachable primary may have been replaced long ago. Then the requests that wait go to its successor, and do
-        // not fail. Of a primary that only a redirect has named, the names for its certificate are missing.
-        let lacks_names = cause.kind() == CauseKind::Rejected && !was_known;
-        if (cause.kind() == CauseKind::Unreachable || lacks_names) && pushes.is_none() {
-            let end = runtime.now().saturating_add(if lacks_names {
+
+        // If only a redirect has named the primary, the names for its certificate are missing.
+        let lacks_names = cause.kind() == CauseKind::Rejected && !was_in_map;
+        // If the primary has been replaced, the requests that wait go to its successor.
+        let may_be_replaced = cause.kind() == CauseKind::Unreachable;
+        let is_for_requests = pushes.is_none();
+
+        if is_for_requests && (lacks_names || may_be_replaced) {
+            let limit = if lacks_names {
                 DIAL_TIMEOUT
             } else {
                 CONNECT_TIMEOUT / 2
-            });
-            let _ = self
-                .refresh(runtime, &Attempt::until(end.min(attempt.deadline)))
-                .await;
-        }
-        if lacks_names && is_known() {
-            cause = match connect().await {
-                Ok(connection) => return Ok(connection),
-                Err(cause) => cause,
             };
+            let deadline = runtime.now().saturating_add(limit).min(attempt.deadline);
+            // If this fails too, the failure of the primary is the one to report.
+            let _ = self.refresh(runtime, &Attempt::until(deadline)).await;
         }
-        Err(cause.at(Party::Shard, primary))
+
+        if lacks_names && self.map().has_member(primary) {
+            return connect().await;
+        }
+        Err(cause)
     }
 
     /// Takes the map of the first member that replies.
@@ -113,64 +132,75 @@ impl Members {
         runtime: &R,
         attempt: &Attempt,
     ) -> Result<R::Connection, Cause> {
-        let moves = self.map().moves;
-        let take = |map| {
-            self.take(map, moves);
-            true
+        let cluster_changes = self.map().cluster_changes();
+        let store_first = |map| {
+            self.store(map, cluster_changes);
+            ControlFlow::Break(())
         };
-        self.ask_until(runtime, self.candidates(runtime), attempt, take)
+
+        let candidates = self.candidates(runtime);
+        self.ask_until(runtime, candidates, attempt, store_first)
             .await
     }
 
-    /// Returns true once in each [`MAP_LIFETIME`].
+    /// Begins a check of the map if one is due, and returns whether it did. The first one is due
+    /// [`MAP_LIFETIME`] after the first call.
     pub(crate) fn begin_check(&self, now: Instant) -> bool {
-        let (mut check_at, next) = (lock(&self.check_at), now.saturating_add(MAP_LIFETIME));
-        let is_due = now >= *check_at.get_or_insert(next);
-        if is_due {
-            *check_at = Some(next);
+        let next = now.saturating_add(MAP_LIFETIME);
+        let mut check_at = lock(&self.check_at);
+        let due_at = check_at.get_or_insert(next);
+        if now < *due_at {
+            return false;
         }
-        is_due
+
+        *due_at = next;
+        true
     }
 
-    /// Changes to another cluster if a host of the URL leads to one, and none that replies leads to the present one.
+    /// Changes to another cluster if a host of the URL leads to one, and none that replies leads to
+    /// the present one.
     ///
-    /// A map of the present cluster is not taken: the host may have been cut off or removed, and not know it.
+    /// A map of the present cluster is not taken: the host may have been cut off or removed, and
+    /// not know it.
     pub(crate) async fn follow_url<R: Connect>(&self, runtime: &R, deadline: Instant) {
-        let (moves, mut other) = (self.map().moves, None);
-        let is_present = |map| {
-            let is_present = self.map().is_same_cluster(&map);
-            other.get_or_insert(map);
-            is_present
+        let cluster_changes = self.map().cluster_changes();
+        let mut other_cluster = None;
+        let find_present = |map| {
+            if self.map().is_same_cluster(&map) {
+                return ControlFlow::Break(());
+            }
+            other_cluster.get_or_insert(map);
+            ControlFlow::Continue(())
         };
-        let present = self
-            .ask_until(
-                runtime,
-                rotated(runtime, self.seeds.clone()),
-                &Attempt::until(deadline),
-                is_present,
-            )
-            .await;
-        if let (Err(_), Some(map)) = (present, other) {
-            self.take(map, moves);
+
+        let seeds = rotated(runtime, self.seeds.clone());
+        let attempt = Attempt::until(deadline);
+        let present = self.ask_until(runtime, seeds, &attempt, find_present).await;
+
+        if present.is_err()
+            && let Some(map) = other_cluster
+        {
+            self.store(map, cluster_changes);
         }
     }
 
-    /// Stores a map, unless the URL has led to another cluster since the query began, when the count of such changes was
-    /// `moves`. The map would then lead back to the old cluster.
-    fn take(&self, mut map: SlotMap, moves: u64) {
+    /// Stores a map, unless the URL has led to another cluster since the query began, when the
+    /// count of such changes was `cluster_changes`. The map would then lead back to the old
+    /// cluster.
+    fn store(&self, mut map: SlotMap, cluster_changes: u64) {
         let mut present = self.map();
-        if present.moves != moves {
+        if present.cluster_changes() != cluster_changes {
             return;
         }
-        let has_moved = !present.is_empty() && !present.is_same_cluster(&map);
-        if !has_moved {
-            // During a failover, one member may know no primary for slots whose primary works.
-            map.fill_gaps(&present);
-        }
-        map.moves = moves + u64::from(has_moved);
-        std::mem::swap(&mut *present, &mut map);
+
+        map.continue_from(&present);
+        let is_other_cluster = map.cluster_changes() != cluster_changes;
+
+        // The old map is large, so it is dropped outside of the lock.
+        let _old = mem::replace(&mut *present, map);
         drop(present);
-        if has_moved {
+
+        if is_other_cluster {
             warn!(
                 target: log_target::CLUSTER, node = %self.name(),
                 "leads to other servers than before, which get all further requests"
@@ -178,105 +208,122 @@ impl Members {
         }
     }
 
-    /// Passes the maps of members to `is_last` until that returns true, and returns the connection to that member. The
-    /// next one is asked when one has failed or is slow.
+    /// Passes the maps of members to `on_map` until that breaks, and returns the connection to that
+    /// member. The next one is asked when one has failed or is slow.
     async fn ask_until<R: Connect>(
         &self,
         runtime: &R,
         candidates: Vec<Arc<str>>,
         attempt: &Attempt,
-        mut is_last: impl FnMut(SlotMap) -> bool,
+        mut on_map: impl FnMut(SlotMap) -> ControlFlow<()>,
     ) -> Result<R::Connection, Cause> {
-        let (mut candidates, deadline) = (candidates.into_iter(), attempt.deadline);
-        let (mut running, mut failures) = (FuturesUnordered::new(), Vec::new());
+        let deadline = attempt.deadline;
+        let mut candidates = candidates.into_iter();
+        let mut running = FuturesUnordered::new();
+        let mut failures = Vec::new();
+
         while runtime.now() < deadline {
             if let Some(member) = candidates.next() {
-                let at = failures.len();
+                // Until its query has failed in another way, a member is reported as silent.
+                let index = failures.len();
                 failures.push((Arc::clone(&member), no_connection()));
-                running.push(async move { (at, self.ask(runtime, &member, attempt).await) });
+                running.push(async move { (index, self.ask(runtime, &member, attempt).await) });
             }
-            let until = deadline.min(runtime.now().saturating_add(NEXT_MEMBER));
-            match timeout::timeout_at(runtime, until, running.next()).await {
-                Some(Some((_, Ok((connection, map))))) => {
-                    let is_done = is_last(map);
-                    if is_done {
+
+            let until = deadline.min(runtime.now().saturating_add(NEXT_MEMBER_DELAY));
+            let Some(ended) = timeout::timeout_at(runtime, until, running.next()).await else {
+                continue;
+            };
+            let Some((index, result)) = ended else {
+                // No query is running, and no candidate is left.
+                break;
+            };
+
+            match result {
+                Ok((connection, map)) => {
+                    let flow = on_map(map);
+                    if flow.is_break() {
                         return Ok(connection);
                     }
                 }
-                Some(Some((at, Err(cause)))) => failures[at].1 = cause,
-                Some(None) => break,
-                None => {}
+                Err(cause) => {
+                    let (_member, failure) = &mut failures[index];
+                    *failure = cause;
+                }
             }
         }
-        failures.sort_by(|a, b| a.0.cmp(&b.0));
+
+        failures.sort_by(|(member, _), (other, _)| member.cmp(other));
         Err(Cause::join(Party::Member, &failures))
     }
 
-    /// Returns the members to ask, from a random one on: so clients spread their queries, and one with an outdated map
-    /// is not asked each time. Those of the URL are always among them, because all others may have been replaced.
+    /// Returns the members to ask, from a random one on: so clients spread their queries, and one
+    /// with an outdated map is not asked each time. Those of the URL are always among them, because
+    /// all others may have been replaced.
     fn candidates(&self, runtime: &impl Runtime) -> Vec<Arc<str>> {
-        let mut known = self.map().members.keys().cloned().collect();
-        known = rotated(runtime, known);
+        let in_map = self.map().members().cloned().collect();
+        let mut known = rotated(runtime, in_map);
         known.retain(|member| !member.starts_with(UNKNOWN));
-        known.truncate(MOST_KNOWN);
-        let seeds = rotated(
-            runtime,
-            self.seeds
-                .iter()
-                .filter(|seed| !known.contains(seed))
-                .cloned()
-                .collect(),
-        );
+        known.truncate(MAX_KNOWN_CANDIDATES);
+
+        let other_seeds = self.seeds.iter().filter(|seed| !known.contains(seed));
+        let seeds = rotated(runtime, other_seeds.cloned().collect());
         [known, seeds].concat()
     }
 
+    /// Connects to a member, and returns the connection with that member's map.
     async fn ask<R: Connect>(
         &self,
         runtime: &R,
         member: &str,
         attempt: &Attempt,
     ) -> Result<(R::Connection, SlotMap), Cause> {
-        let (server, attempt) = (self.server(member)?, &attempt.with_fallback(true));
-        let connection = server
-            .connect(runtime, attempt, None)
-            .await
-            .map_err(|it| explain_refusal(it, member))?;
+        let server = self.server(member)?;
+        let attempt = attempt.with_fallback(true);
+        let connected = server.connect(runtime, &attempt, None).await;
+        let connection = connected.map_err(|cause| explain_refusal(cause, member))?;
+
+        let command = cmd("CLUSTER").arg("SLOTS").to_owned();
         let reply = connection
-            .call(cmd("CLUSTER").arg("SLOTS").to_owned())
+            .call(command)
             .await
-            .and_then(Value::extract_error);
-        let reply = reply.map_err(|error| explain_refusal(server.explain_reply(error), member))?;
-        match SlotMap::parse(&reply, member) {
-            Some(map) if map.is_empty() => Err(Cause::described(
+            .and_then(Value::extract_error)
+            .map_err(|error| explain_refusal(server.explain_reply(error), member))?;
+
+        let Some(map) = SlotMap::parse(&reply, member) else {
+            return Err(Cause::new(CauseKind::UnexpectedReply));
+        };
+        if map.is_empty() {
+            return Err(Cause::described(
                 CauseKind::Unreachable,
                 "knows no primary with slots",
-            )),
-            Some(map) => match attempt.resolved().failure {
-                // The last address of a name may belong to another cluster by now.
-                Some(cause) if !self.map().is_same_cluster(&map) => Err(cause),
-                _ => Ok((connection, map)),
-            },
-            None => Err(Cause::new(CauseKind::UnexpectedReply)),
+            ));
         }
+
+        // If DNS fails, the last address of the name is dialled. That may belong to another
+        // cluster.
+        if let Some(dns_failure) = attempt.resolved().failure
+            && !self.map().is_same_cluster(&map)
+        {
+            return Err(dns_failure);
+        }
+        Ok((connection, map))
     }
 
-    /// Returns a member. Its certificate may also be for the names that it announces, and for the hosts of the URL.
+    /// Returns a member. Its certificate may also be for the names that it announces, and for the
+    /// hosts of the URL.
     fn server(&self, address: &str) -> Result<Server, Cause> {
         let (host, port) =
             host_and_port(address).ok_or_else(|| Cause::new(CauseKind::UnexpectedReply))?;
         if host == UNKNOWN {
             return Err(Problem::NoHost.cause());
         }
-        let announced = self.map().members.get(address).cloned().unwrap_or_default();
-        let of_url = self
-            .seeds
-            .iter()
-            .filter_map(|seed| Some(host_and_port(seed)?.0));
-        self.settings.announced(
-            host,
-            port,
-            announced.iter().map(String::as_str).chain(of_url),
-        )
+
+        let announced = self.map().names_of(address);
+        let seeds = self.seeds.iter().filter_map(|seed| host_and_port(seed));
+        let hosts_of_url = seeds.map(|(host, _port)| host);
+        let other_names = announced.iter().map(String::as_str).chain(hosts_of_url);
+        self.settings.announced(host, port, other_names)
     }
 }
 
@@ -291,6 +338,8 @@ fn rotated(runtime: &impl Runtime, mut members: Vec<Arc<str>>) -> Vec<Arc<str>> 
 fn explain_refusal(cause: Cause, member: &str) -> Cause {
     let rejected =
         |advice: &str| cause.restated(CauseKind::Rejected, format!("{}: {advice}", cause.brief()));
+
+    // A cause with a step is from connecting. One without is the reply to `CLUSTER SLOTS`.
     let url = match (cause.problem(), cause.step()) {
         (Problem::ForbiddenCommand, None) => {
             return rejected("give the user the permission +cluster|slots");
@@ -308,12 +357,12 @@ fn explain_refusal(cause: Cause, member: &str) -> Cause {
     rejected(&format!("write {url}")).with_problem(Problem::WrongUrl)
 }
 
-/// How long a map is used without a check. With the time that the check may take, it must stay below the 30 seconds
-/// within which a DNS change is followed.
+/// How long a map is used without a check. With the time that the check may take, it must stay
+/// below the 30 seconds within which a DNS change is followed.
 const MAP_LIFETIME: Duration = Duration::from_secs(20);
 
 /// How long a member may take before another one is asked too.
-const NEXT_MEMBER: Duration = Duration::from_millis(100);
+const NEXT_MEMBER_DELAY: Duration = Duration::from_millis(100);
 
 /// How many members of the last map are asked before those of the URL.
-const MOST_KNOWN: usize = 4;
+const MAX_KNOWN_CANDIDATES: usize = 4;

@@ -6,13 +6,15 @@
 //!      monitor ────┘       └── MOVED, ASK ─────┘
 //! ```
 //!
-//! Whether a request leaves its primary is a rule of that primary's machine: see `redis/rules/shard.rs`.
+//! Whether a request leaves its primary is a rule of that primary's machine: see
+//! `redis/rules/shard.rs`.
 
 mod health;
 mod members;
 mod monitor_task;
 mod queries;
 mod router;
+mod shards;
 mod slot_rules;
 
 pub(crate) use self::health::Trackers;

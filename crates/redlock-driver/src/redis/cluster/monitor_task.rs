@@ -1,8 +1,9 @@
-//! The task that finds the successor of a primary. A primary that is frozen or gone sends no `MOVED`.
+//! The task that finds the successor of a primary. A primary that is frozen or gone sends no
+//! `MOVED`.
 //!
-//! It runs while there are requests, or releases that a failover could undo. It asks the cluster while a shard is silent or slots move. Otherwise it asks once
-//! in 20 seconds, because no reply tells that the URL leads to another cluster, or that a primary which allows reads is
-//! cut off.
+//! It runs while there are requests, or releases that a failover could undo. It asks the cluster
+//! while a shard is silent or slots move. Otherwise it asks once in 20 seconds, because no reply
+//! tells that the URL leads to another cluster, or that a primary which allows reads is cut off.
 
 use std::future::pending;
 use std::pin::pin;
@@ -11,10 +12,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, select};
-use redlock_core::Instant;
+use redlock_core::{Cause, Instant};
 use tracing::debug;
 
-use super::router::{ClusterConnection, Shard, ShardAddress};
+use super::router::ClusterConnection;
+use super::shards::ShardHandle;
 use crate::log_target;
 use crate::redis::rules::{CHECK_INTERVAL, ShardHealth};
 use crate::redis::socket::Connect;
@@ -24,16 +26,24 @@ impl<R: Connect> ClusterConnection<R> {
     /// Starts the task, unless it runs.
     #[inline]
     pub(super) fn start_monitor(self: &Arc<Self>) {
-        if self.has_monitor.load(Ordering::SeqCst) || self.has_monitor.swap(true, Ordering::SeqCst)
-        {
+        // Each request comes here, and a load is cheaper than a swap.
+        if self.has_monitor.load(Ordering::SeqCst) {
             return;
         }
-        let (this, guarded) = (Arc::clone(self), Arc::clone(self));
+        let was_running = self.has_monitor.swap(true, Ordering::SeqCst);
+        if was_running {
+            return;
+        }
+
+        let this = Arc::clone(self);
+        let guarded = Arc::clone(self);
         // A runtime that stops drops the task. The next request starts another.
         let running = OnDrop::new(move || guarded.has_monitor.store(false, Ordering::SeqCst));
+
         let _ = fork::spawn(self.template.runtime(), async move {
             let checked_id = this.monitor().await;
             drop(running);
+
             // A request may have come after the last check, and found this task running.
             if checked_id.is_some_and(|id| id != this.last_id.load(Ordering::SeqCst)) {
                 this.start_monitor();
@@ -41,126 +51,173 @@ impl<R: Connect> ClusterConnection<R> {
         });
     }
 
-    /// Checks the shards until nothing is left to do. Returns the last id before the last check, or `None` if the node
-    /// is closed.
+    /// Checks the shards until nothing is left to do. Returns the last id before the last check, or
+    /// `None` if the node is closed.
     async fn monitor(self: &Arc<Self>) -> Option<u64> {
         let runtime = self.template.runtime();
-        let (mut refresh, mut refresh_at, mut doubts_map) = (None, Instant::EPOCH, false);
+        let mut refresh = MapRefresh::new(self);
         let mut url_query: Option<BoxFuture<'_, ()>> = None;
 
         loop {
+            // Both queries run during the wait, so that silent hosts in the URL do not delay a
+            // failover.
             let next_check = runtime.now().saturating_add(CHECK_INTERVAL);
-            let wait = async {
-                let Some(query) = &mut refresh else {
-                    return timeout::sleep_until(runtime, next_check).await;
-                };
-                if let Some(result) = timeout::timeout_at(runtime, next_check, query).await {
-                    if let Err(cause) = result {
-                        debug!(
-                            target: log_target::CLUSTER_QUERIES, node = %self.members.name(), %cause,
-                            "cluster query failed"
-                        );
-                    }
-                    (refresh, refresh_at) = (None, runtime.now().saturating_add(REFRESH_PAUSE));
-                }
-            };
-            // The hosts of the URL are asked concurrently with the refresh, so that silent hosts in the URL do not delay
-            // a failover.
-            let follow_url = async {
-                if let Some(query) = &mut url_query {
-                    query.await;
-                    url_query = None;
-                }
-                pending::<()>().await;
-            };
-            select(pin!(follow_url), pin!(wait)).await;
-            let (now, last_id) = (runtime.now(), self.last_id.load(Ordering::SeqCst));
-            let unused = self.unused_for(now, last_id);
+            let follow_url = run_in_background(&mut url_query);
+            select(pin!(follow_url), pin!(refresh.run_until(next_check))).await;
+
+            let now = runtime.now();
+            let last_id = self.last_id.load(Ordering::SeqCst);
+            let idle_time = lock(&self.shards).update_idle_time(now, last_id);
             let health = self.check_shards(now)?;
-            // A shard that stays down must not be asked about for ever.
-            let is_needed = health.has_requests || unused < FAILOVER_TIMEOUT;
-            doubts_map |= health.doubts_map && is_needed;
-            if is_needed && self.members.begin_check(now) {
-                url_query = Some(Box::pin(
-                    self.members
-                        .follow_url(runtime, now.saturating_add(URL_TIMEOUT)),
-                ));
-                doubts_map = true;
+
+            // Only a node that is in use asks, or a shard that stays down would be asked about for
+            // ever.
+            let is_in_use = health.has_requests || idle_time < FAILOVER_TIMEOUT;
+            if is_in_use {
+                if health.doubts_map {
+                    refresh.request();
+                }
+                if self.members.begin_check(now) {
+                    let deadline = now.saturating_add(URL_TIMEOUT);
+                    url_query = Some(Box::pin(self.members.follow_url(runtime, deadline)));
+                    refresh.request();
+                }
             }
-            if doubts_map && refresh.is_none() && now >= refresh_at {
-                (refresh, doubts_map) = (Some(Box::pin(self.refresh())), false);
-            }
-            let is_busy = unused.is_zero()
-                || health.has_requests
-                || health.is_watching
-                || (health.is_waiting && is_needed);
-            if !is_busy && !doubts_map && refresh.is_none() && url_query.is_none() {
+            refresh.start_if_due(now);
+
+            let has_requests = idle_time.is_zero() || health.has_requests;
+            let watches_for_failover = health.is_watching || (health.is_waiting && is_in_use);
+            let has_queries = !refresh.is_idle() || url_query.is_some();
+            if !has_requests && !watches_for_failover && !has_queries {
                 return Some(last_id);
             }
         }
     }
 
-    /// Returns for how long `last_id` has been the id of the last request.
-    fn unused_for(&self, now: Instant, last_id: u64) -> Duration {
-        let mut state = lock(&self.state);
-        if state.last_use.0 != last_id {
-            state.last_use = (last_id, now);
-        }
-        now.saturating_since(state.last_use.1)
-    }
-
-    /// Moves requests to the primaries of the latest map, and drops the shards that it does not have. Returns `None`
-    /// if the node is closed.
+    /// Moves requests to the primaries of the latest map, and drops the shards that it does not
+    /// have. Returns `None` if the node is closed.
     fn check_shards(self: &Arc<Self>, now: Instant) -> Option<ShardHealth> {
-        let is_replaced =
-            |primary: &ShardAddress, shard: &Shard<R>| match (primary, self.members.map()) {
-                (Some(primary), map) => !map.is_primary(primary) && now >= shard.imports_until,
-                (None, map) => !map.is_empty(),
-            };
-        let (mut shards, mut dropped) = (Vec::new(), Vec::new());
-        Some(lock(&self.state))
-            .filter(|state| !state.is_closed)?
-            .shards
-            .retain(|primary, shard| {
-                let is_replaced = is_replaced(primary, shard);
-                // A shard is kept while there is another reference to it, because that caller may be about to send.
-                let is_over = is_replaced
-                    && Arc::strong_count(&shard.node) == 1
-                    && !shard.node.has_requests();
-                let list = if is_over { &mut dropped } else { &mut shards };
-                list.push((primary.clone(), Arc::clone(&shard.node), is_replaced));
-                !is_over
-            });
-        for (primary, node, _) in dropped {
-            node.close();
-            self.on_shard_dropped(now, &primary);
+        let shards = lock(&self.shards).prune(now, &self.members)?;
+        for shard in shards.removed {
+            shard.node.close();
+            self.on_shard_dropped(now, &shard.primary);
         }
+
+        let has_manager = Arc::strong_count(self) > MONITOR_REFERENCES;
         let mut all = ShardHealth::default();
-        let is_kept = Arc::strong_count(self) > MONITOR_REFERENCES;
-        for (primary, node, is_replaced) in shards {
-            let is_renamed = is_replaced
-                && primary
-                    .as_ref()
-                    .is_some_and(|it| self.members.map().is_renamed(it));
-            let health = node.input(|machine, now| {
-                // A primary with another name will reply to the requests that it has, so its connections stay until then.
-                if is_renamed {
-                    machine.repeat_recent_releases(now);
-                }
-                let is_watching = is_kept && !is_replaced && machine.watch_releases(now);
-                ShardHealth {
-                    is_watching,
-                    ..machine.check_shard(now, is_replaced && !is_renamed)
-                }
-            });
+        for shard in shards.kept {
+            let health = self.check_shard(&shard, has_manager);
+            let has_forwarded = self.forward(&shard.primary, true);
+
+            all.has_requests |= health.has_requests || has_forwarded;
             all.is_watching |= health.is_watching;
+            // A later check has to drop a shard that is replaced.
+            all.is_waiting |= shard.is_replaced;
+
             // Without a primary, the node gets the map by its own dials.
-            all.doubts_map |= health.doubts_map && primary.is_some();
-            all.is_waiting |= (health.is_waiting && primary.is_some()) || is_replaced;
-            all.has_requests |= self.forward(&primary, true) || health.has_requests;
+            if shard.primary.is_some() {
+                all.doubts_map |= health.doubts_map;
+                all.is_waiting |= health.is_waiting;
+            }
         }
         Some(all)
     }
+
+    /// Tells the machine of a shard whether its primary is replaced, and returns its state.
+    ///
+    /// While the manager exists, the shard also watches its recent releases, which a failover could
+    /// undo.
+    fn check_shard(&self, shard: &ShardHandle<R>, has_manager: bool) -> ShardHealth {
+        let is_replaced = shard.is_replaced;
+        let is_renamed = match &shard.primary {
+            Some(primary) if is_replaced => self.members.map().is_renamed(primary),
+            _ => false,
+        };
+
+        shard.node.input(|machine, now| {
+            // A primary with another name will reply to the requests that it has, so its
+            // connections stay until then.
+            if is_renamed {
+                machine.repeat_recent_releases(now);
+            }
+
+            let mut is_watching = false;
+            if has_manager && !is_replaced {
+                is_watching = machine.watch_releases(now);
+            }
+
+            let health = machine.check_shard(now, is_replaced && !is_renamed);
+            ShardHealth {
+                is_watching,
+                ..health
+            }
+        })
+    }
+}
+
+/// Asks the cluster for its map: one query at a time, with [`REFRESH_PAUSE`] between them.
+struct MapRefresh<'a, R: Connect> {
+    cluster: &'a ClusterConnection<R>,
+    query: Option<BoxFuture<'a, Result<(), Cause>>>,
+    /// A query is wanted that begins after the last one.
+    is_requested: bool,
+    paused_until: Option<Instant>,
+}
+
+impl<'a, R: Connect> MapRefresh<'a, R> {
+    const fn new(cluster: &'a ClusterConnection<R>) -> Self {
+        Self {
+            cluster,
+            query: None,
+            is_requested: false,
+            paused_until: None,
+        }
+    }
+
+    const fn request(&mut self) {
+        self.is_requested = true;
+    }
+
+    const fn is_idle(&self) -> bool {
+        !self.is_requested && self.query.is_none()
+    }
+
+    fn start_if_due(&mut self, now: Instant) {
+        let is_paused = self.paused_until.is_some_and(|until| now < until);
+        if self.is_requested && self.query.is_none() && !is_paused {
+            self.query = Some(Box::pin(self.cluster.refresh()));
+            self.is_requested = false;
+        }
+    }
+
+    /// Runs the query, if there is one. Returns when it ends or at `deadline`, whichever is first.
+    async fn run_until(&mut self, deadline: Instant) {
+        let runtime = self.cluster.template.runtime();
+        let Some(query) = &mut self.query else {
+            return timeout::sleep_until(runtime, deadline).await;
+        };
+        let Some(result) = timeout::timeout_at(runtime, deadline, query).await else {
+            return;
+        };
+
+        if let Err(cause) = result {
+            debug!(
+                target: log_target::CLUSTER_QUERIES, node = %self.cluster.members.name(), %cause,
+                "cluster query failed"
+            );
+        }
+        self.paused_until = Some(runtime.now().saturating_add(REFRESH_PAUSE));
+        self.query = None;
+    }
+}
+
+/// Runs a query, if there is one, and drops it when it ends. Never returns.
+async fn run_in_background(query: &mut Option<BoxFuture<'_, ()>>) {
+    if let Some(running) = query {
+        running.await;
+        *query = None;
+    }
+    pending::<()>().await;
 }
 
 /// How many references to the node this task has. If there are no others, the manager was dropped.
@@ -172,5 +229,6 @@ const REFRESH_PAUSE: Duration = Duration::from_millis(400);
 /// How long the hosts of the URL may take to reply.
 const URL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long after the last request a failover is waited for. With the settings of Redis it takes about 20 seconds.
+/// How long after the last request a failover is waited for. With the settings of Redis it takes
+/// about 20 seconds.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,4 +1,5 @@
-//! Opens connections to the primaries for commands that do not belong to a lease. There are no timeouts.
+//! Opens connections to the primaries for commands that do not belong to a lease. There are no
+//! timeouts.
 
 use std::io;
 use std::sync::Arc;
@@ -7,7 +8,8 @@ use redis::{Cmd, RedisResult, Value, cmd};
 use redlock_core::Cause;
 
 use super::Redirect;
-use super::router::{ClusterConnection, ShardAddress};
+use super::router::ClusterConnection;
+use super::shards::ShardAddress;
 use crate::redis::rules::MAX_REDIRECTS;
 use crate::redis::socket::{AnyConnection, Connect, Connection};
 
@@ -35,6 +37,7 @@ impl<R: Connect> ClusterConnection<R> {
         Ok(self.members.map().primaries().cloned().collect())
     }
 
+    /// Opens a connection to a primary, on which commands follow redirects.
     pub(crate) async fn connect(
         self: Arc<Self>,
         primary: ShardAddress,
@@ -58,39 +61,39 @@ struct Redirecting<R: Connect> {
 
 impl<R: Connect> Connection for Redirecting<R> {
     fn call(&self, command: Cmd) -> impl Future<Output = RedisResult<Value>> + Send + 'static {
-        let Self {
-            cluster,
-            mut address,
-            mut connection,
-        } = self.clone();
-        async move {
-            let mut reply = connection
-                .call(command.clone())
-                .await
-                .and_then(Value::extract_error);
-            for _ in 0..MAX_REDIRECTS {
-                let redirect = reply
-                    .as_ref()
-                    .err()
-                    .and_then(|error| Redirect::parse(error.code()?, error.detail()?));
-                let Some((target, is_ask)) = redirect.map(|it| (it.target(&address), it.is_ask))
-                else {
-                    break;
-                };
-                let dialled = cluster.new_node(Some(Arc::clone(&target))).dial().await;
-                (address, connection) = (
-                    target,
-                    dialled.map_err(|cause| io::Error::other(cause.to_string()))?,
-                );
-                if is_ask {
-                    connection.call(cmd("ASKING")).await?.extract_error()?;
-                }
-                reply = connection
-                    .call(command.clone())
-                    .await
-                    .and_then(Value::extract_error);
-            }
-            reply
-        }
+        self.clone().call_with_redirects(command)
     }
+}
+
+impl<R: Connect> Redirecting<R> {
+    /// Sends a command, and follows a limited number of `MOVED` and `ASK` replies.
+    async fn call_with_redirects(mut self, command: Cmd) -> RedisResult<Value> {
+        let mut reply = self.call_once(command.clone()).await;
+
+        for _ in 0..MAX_REDIRECTS {
+            let Some(redirect) = redirect_in(&reply) else {
+                break;
+            };
+
+            self.address = redirect.target(&self.address);
+            let target = Some(Arc::clone(&self.address));
+            let dialled = self.cluster.new_node(target).dial().await;
+            self.connection = dialled.map_err(|cause| io::Error::other(cause.to_string()))?;
+
+            if redirect.is_ask {
+                self.call_once(cmd("ASKING")).await?;
+            }
+            reply = self.call_once(command.clone()).await;
+        }
+        reply
+    }
+
+    async fn call_once(&self, command: Cmd) -> RedisResult<Value> {
+        self.connection.call(command).await?.extract_error()
+    }
+}
+
+fn redirect_in(reply: &RedisResult<Value>) -> Option<Redirect> {
+    let error = reply.as_ref().err()?;
+    Redirect::parse(error.code()?, error.detail()?)
 }

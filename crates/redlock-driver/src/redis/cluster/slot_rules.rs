@@ -1,6 +1,8 @@
-//! Decides which slot a key has, and which primary has each slot, from `CLUSTER SLOTS` and redirects. Does no I/O.
+//! Decides which slot a key has, and which primary has each slot, from `CLUSTER SLOTS` and
+//! redirects. Does no I/O.
 //!
-//! The `redis` crate keeps its own map private, behind a client that opens connections and repeats commands itself.
+//! The `redis` crate keeps its own map private, behind a client that opens connections and repeats
+//! commands itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,15 +10,17 @@ use std::sync::Arc;
 use crc16::{State, XMODEM};
 use redis::{Value, from_redis_value_ref};
 
-/// What is known of a cluster. Addresses are `host:port`, with an IPv6 address in brackets. The host may be [`UNKNOWN`].
+/// What is known of a cluster. Addresses are `host:port`, with an IPv6 address in brackets. The
+/// host may be [`UNKNOWN`].
 #[derive(Debug, Default)]
 pub(crate) struct SlotMap {
     /// The primary of each slot. Empty until a member has replied.
     owners: Vec<Option<Arc<str>>>,
     /// How many slots each primary has.
     counts: BTreeMap<Arc<str>, usize>,
-    /// Primaries and replicas, with the host name and the IP address that each announces besides its endpoint.
-    pub(super) members: BTreeMap<Arc<str>, Vec<String>>,
+    /// Primaries and replicas, with the host name and the IP address that each announces besides
+    /// its endpoint.
+    members: BTreeMap<Arc<str>, Vec<String>>,
     /// The ids of the members, or their addresses if a server reports none.
     ids: BTreeSet<Arc<str>>,
     /// The address of each primary that has an id.
@@ -24,56 +28,73 @@ pub(crate) struct SlotMap {
     /// The last other address that an earlier map had for such a primary.
     former_addresses: BTreeMap<Arc<str>, Arc<str>>,
     /// How often the map of another cluster has replaced the one before.
-    pub(super) moves: u64,
+    cluster_changes: u64,
 }
 
 impl SlotMap {
-    /// Reads the reply to `CLUSTER SLOTS` of the member at `from`. Returns `None` if it is malformed.
+    /// Reads the reply to `CLUSTER SLOTS` of the member at `from`. Returns `None` if it is
+    /// malformed.
     pub(super) fn parse(reply: &Value, from: &str) -> Option<Self> {
         let mut map = Self {
             owners: vec![None; SLOTS.into()],
             ..Self::default()
         };
-        let member = |member: &Value| {
-            let [host, port, ..] = member.as_sequence()? else {
-                return None;
-            };
-            let host: Option<String> = from_redis_value_ref(host).ok()?;
-            Some(address(
-                &host.unwrap_or_default(),
-                from_redis_value_ref(port).ok()?,
-                from,
-            ))
-        };
         for range in reply.as_sequence()? {
-            let [Value::Int(first), Value::Int(last), members @ ..] = range.as_sequence()? else {
-                return None;
-            };
-            let owners = map
-                .owners
-                .get_mut(usize::try_from(*first).ok()?..=usize::try_from(*last).ok()?)?;
-            map.members.extend(
-                members
-                    .iter()
-                    .filter_map(|it| Some((member(it)?, announced_names(it)))),
-            );
-            map.ids.extend(
-                members
-                    .iter()
-                    .filter_map(|it| id(it).or_else(|| member(it))),
-            );
-            if let Some(primary) = members.first().and_then(member) {
-                *map.counts.entry(Arc::clone(&primary)).or_default() += owners.len();
-                map.primary_ids.extend(
-                    members
-                        .first()
-                        .and_then(id)
-                        .map(|id| (id, Arc::clone(&primary))),
-                );
-                owners.fill(Some(primary));
-            }
+            map.add_range(range, from)?;
         }
         Some(map)
+    }
+
+    /// Adds one element of the reply: first slot, last slot, primary and replicas. Returns `None`
+    /// if the range is malformed. A member that is malformed is skipped.
+    fn add_range(&mut self, range: &Value, from: &str) -> Option<()> {
+        let [Value::Int(first), Value::Int(last), members @ ..] = range.as_sequence()? else {
+            return None;
+        };
+        let first = usize::try_from(*first).ok()?;
+        let last = usize::try_from(*last).ok()?;
+        let owners = self.owners.get_mut(first..=last)?;
+
+        for member in members {
+            let address = member_address(member, from);
+            if let Some(address) = &address {
+                self.members
+                    .insert(Arc::clone(address), announced_names(member));
+            }
+            if let Some(id) = id(member).or(address) {
+                self.ids.insert(id);
+            }
+        }
+
+        if let Some(primary) = members.first()
+            && let Some(address) = member_address(primary, from)
+        {
+            *self.counts.entry(Arc::clone(&address)).or_default() += owners.len();
+            if let Some(id) = id(primary) {
+                self.primary_ids.insert(id, Arc::clone(&address));
+            }
+            owners.fill(Some(address));
+        }
+        Some(())
+    }
+
+    /// Returns the addresses of all primaries and replicas.
+    pub(super) fn members(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.members.keys()
+    }
+
+    pub(super) fn has_member(&self, address: &str) -> bool {
+        self.members.contains_key(address)
+    }
+
+    /// Returns the host name and the IP address that a member announces besides its endpoint.
+    pub(super) fn names_of(&self, address: &str) -> Vec<String> {
+        self.members.get(address).cloned().unwrap_or_default()
+    }
+
+    /// Returns how often the map of another cluster has replaced the one before.
+    pub(super) const fn cluster_changes(&self) -> u64 {
+        self.cluster_changes
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -99,8 +120,9 @@ impl SlotMap {
         self.counts.contains_key(address)
     }
 
-    /// Whether the server that an earlier map had at this address is a primary under another one. Members name a server
-    /// differently while `cluster-preferred-endpoint-type` differs between them.
+    /// Whether the server that an earlier map had at this address is a primary under another one.
+    /// Members name a server differently while `cluster-preferred-endpoint-type` differs between
+    /// them.
     pub(crate) fn is_renamed(&self, address: &str) -> bool {
         let is_primary = |id| {
             self.primary_ids
@@ -112,17 +134,35 @@ impl SlotMap {
             .any(|(id, former)| **former == *address && is_primary(id))
     }
 
-    /// Takes from `earlier` the primary of each slot that has none, and the former addresses of the primaries.
-    pub(super) fn fill_gaps(&mut self, earlier: &Self) {
-        for (id, address) in &self.primary_ids {
-            let former = earlier
-                .primary_ids
-                .get(id)
-                .filter(|it| *it != address)
-                .or_else(|| earlier.former_addresses.get(id));
-            self.former_addresses
-                .extend(former.map(|former| (Arc::clone(id), Arc::clone(former))));
+    /// Prepares this map to replace `earlier`: keeps what only that knows, or counts a change of
+    /// the cluster.
+    pub(super) fn continue_from(&mut self, earlier: &Self) {
+        self.cluster_changes = earlier.cluster_changes;
+
+        if earlier.is_empty() || earlier.is_same_cluster(self) {
+            self.keep_former_addresses(earlier);
+            self.fill_gaps(earlier);
+        } else {
+            self.cluster_changes += 1;
         }
+    }
+
+    fn keep_former_addresses(&mut self, earlier: &Self) {
+        for (id, address) in &self.primary_ids {
+            let former = match earlier.primary_ids.get(id) {
+                Some(last) if last != address => Some(last),
+                _ => earlier.former_addresses.get(id),
+            };
+            if let Some(former) = former {
+                self.former_addresses
+                    .insert(Arc::clone(id), Arc::clone(former));
+            }
+        }
+    }
+
+    /// Takes from `earlier` the primary of each slot that has none. During a failover, one member
+    /// may know no primary for slots whose primary works.
+    fn fill_gaps(&mut self, earlier: &Self) {
         for (owner, earlier) in self.owners.iter_mut().zip(&earlier.owners) {
             if let (None, Some(earlier)) = (&owner, earlier) {
                 *self.counts.entry(Arc::clone(earlier)).or_default() += 1;
@@ -131,19 +171,32 @@ impl SlotMap {
         }
     }
 
+    /// Gives a slot to another primary. A server that loses its last slot stops being a primary.
     pub(crate) fn set_owner(&mut self, slot: u16, primary: &Arc<str>) {
         let Some(owner) = self.owners.get_mut(usize::from(slot)) else {
             return;
         };
+        let former = owner.replace(Arc::clone(primary));
+
         *self.counts.entry(Arc::clone(primary)).or_default() += 1;
-        if let Some(count) = owner
-            .replace(Arc::clone(primary))
-            .and_then(|old| self.counts.get_mut(&old))
+        if let Some(former) = former
+            && let Some(count) = self.counts.get_mut(&former)
         {
             *count -= 1;
         }
         self.counts.retain(|_, count| *count > 0);
     }
+}
+
+/// Returns the address in the first two elements of a member that the server at `from` has listed.
+fn member_address(member: &Value, from: &str) -> Option<Arc<str>> {
+    let [host, port, ..] = member.as_sequence()? else {
+        return None;
+    };
+
+    let host: Option<String> = from_redis_value_ref(host).ok()?;
+    let port = from_redis_value_ref(port).ok()?;
+    Some(address(&host.unwrap_or_default(), port, from))
 }
 
 /// Returns the id in the third element of a member.
@@ -153,7 +206,8 @@ fn id(member: &Value) -> Option<Arc<str>> {
         .map(Into::into)
 }
 
-/// Returns the host name and the IP address in the fourth element of a member. Redis has that from version 7 on.
+/// Returns the host name and the IP address in the fourth element of a member. Redis has that from
+/// version 7 on.
 fn announced_names(member: &Value) -> Vec<String> {
     let metadata = member
         .as_sequence()
@@ -168,7 +222,8 @@ fn announced_names(member: &Value) -> Vec<String> {
 /// The reply that another server has the keys of a command. The command was not executed.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Redirect {
-    /// The slot is still being moved (`ASK`). Only this command goes to the other server, after `ASKING`.
+    /// The slot is still being moved (`ASK`). Only this command goes to the other server, after
+    /// `ASKING`.
     pub(crate) is_ask: bool,
     host: Box<str>,
     port: u16,
@@ -177,9 +232,16 @@ pub(crate) struct Redirect {
 impl Redirect {
     /// Reads an error such as `MOVED 3999 10.0.0.7:6379`.
     pub(crate) fn parse(code: &str, message: &str) -> Option<Self> {
-        let (host, port) = host_and_port(message.split_once(' ')?.1)?;
-        matches!(code, "ASK" | "MOVED").then(|| Self {
-            is_ask: code == "ASK",
+        let is_ask = match code {
+            "ASK" => true,
+            "MOVED" => false,
+            _ => return None,
+        };
+
+        let (_slot, address) = message.split_once(' ')?;
+        let (host, port) = host_and_port(address)?;
+        Some(Self {
+            is_ask,
             host: host.into(),
             port,
         })
@@ -203,35 +265,45 @@ fn address(host: &str, port: u16, from: &str) -> Arc<str> {
     } else {
         host
     };
+
+    // The host comes from the server and goes into logs, so it must have no control characters.
     let is_usable = port != 0 && host.bytes().all(|byte| byte.is_ascii_graphic());
-    let host = if is_usable { host } else { UNKNOWN }.to_ascii_lowercase();
-    if host.contains(':') {
-        format!("[{host}]:{port}")
+    let host = if is_usable { host } else { UNKNOWN };
+    let host = host.to_ascii_lowercase();
+
+    let is_ipv6 = host.contains(':');
+    if is_ipv6 {
+        format!("[{host}]:{port}").into()
     } else {
-        format!("{host}:{port}")
+        format!("{host}:{port}").into()
     }
-    .into()
 }
 
-/// The host of a member that should announce a name and has none. It stays in the map, because it has keys.
+/// The host of a member that should announce a name and has none. It stays in the map, because it
+/// has keys.
 pub(super) const UNKNOWN: &str = "?";
 
 /// The hash slot of `key` in a Redis Cluster, from 0 to 16383.
 ///
-/// If the key contains `{...}` with at least one character between its first `{` and the next `}`, only that tag is
-/// hashed. So keys with the same tag share a slot. Otherwise the whole key is hashed.
+/// If the key contains `{...}` with at least one character between its first `{` and the next `}`,
+/// only that tag is hashed. So keys with the same tag share a slot. Otherwise the whole key is
+/// hashed.
 #[must_use]
 pub(crate) fn hash_slot(key: &[u8]) -> u16 {
     State::<XMODEM>::calculate(tag(key)) % SLOTS
 }
 
+/// Returns the part of a key that is hashed.
 fn tag(key: &[u8]) -> &[u8] {
-    let tag = key.iter().position(|&byte| byte == b'{').and_then(|open| {
-        let rest = &key[open + 1..];
-        let close = rest.iter().position(|&byte| byte == b'}')?;
-        (close > 0).then(|| &rest[..close])
-    });
-    tag.unwrap_or(key)
+    let Some(open) = key.iter().position(|&byte| byte == b'{') else {
+        return key;
+    };
+
+    let rest = &key[open + 1..];
+    match rest.iter().position(|&byte| byte == b'}') {
+        None | Some(0) => key,
+        Some(close) => &rest[..close],
+    }
 }
 
 pub(crate) const SLOTS: u16 = 16_384;
@@ -303,7 +375,8 @@ mod tests {
     fn server_without_slots_is_no_primary() {
         let mut map = slots(&[(0, 1, Some("a"))]).unwrap();
         map.set_owner(0, &"b:7".into());
-        assert!(map.is_primary("a:7") && map.is_primary("b:7"));
+        assert!(map.is_primary("a:7"));
+        assert!(map.is_primary("b:7"));
         map.set_owner(1, &"b:7".into());
         assert!(!map.is_primary("a:7"));
     }
