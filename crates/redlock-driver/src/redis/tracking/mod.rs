@@ -1,7 +1,7 @@
 //! Receives notifications when a key changes (`CLIENT TRACKING`), instead of polling it.
 //!
-//! Holders do nothing for this, and it needs no further keys or channels. It has a connection of its own, because some
-//! proxies close a connection at `HELLO` and `CLIENT`, which it needs.
+//! Holders do nothing for this, and it needs no further keys or channels. It has a connection of
+//! its own, because some proxies close a connection at `HELLO` and `CLIENT`, which it needs.
 //!
 //! ```text
 //!   TrackedKey ──GET key──▶ TrackingConnection ──▶ server, which remembers the clients that have read a key
@@ -32,13 +32,15 @@ use crate::runtime::{lock, random_seed};
 
 /// The watched keys of one server, and the connection on which the server reports their changes.
 ///
-/// - It is a connection of its own, in RESP3, with client-side caching on (`CLIENT TRACKING`). It carries only the
-///   `GET` and `PTTL` of watched keys. So neither the reports nor a refusal delay a lease.
-/// - It is opened when a key is watched, and closed when none has been for [`IDLE`](task::IDLE).
-/// - Its failures are no errors. If it breaks or is refused, the watches end, and callers retry after a delay. The
-///   next attempt follows after a pause: a growing one after a failure, [`REFUSED`](state::REFUSED) after a
-///   refusal.
-/// - There are at most [`MOST_WATCHES`](state::MOST_WATCHES) watches at a time.
+/// - It is a connection of its own, in RESP3, with client-side caching on (`CLIENT TRACKING`). It
+///   carries only the `GET` and `PTTL` of watched keys. So neither the reports nor a refusal delay
+///   a lease.
+/// - It is opened when a key is watched, and closed when none has been for
+///   [`IDLE_TIMEOUT`](task::IDLE_TIMEOUT).
+/// - Its failures are no errors. If it breaks or is refused, the watches end, and callers retry
+///   after a delay. The next attempt follows after a pause: a growing one after a failure,
+///   [`REFUSAL_BACKOFF`](state::REFUSAL_BACKOFF) after a refusal.
+/// - There are at most [`MAX_WATCHES`](state::MAX_WATCHES) watches at a time.
 pub(crate) struct TrackingConnection<R: Connect> {
     runtime: R,
     endpoint: Endpoint,
@@ -50,8 +52,10 @@ pub(crate) struct TrackingConnection<R: Connect> {
 
 /// A connection to read a key with, if there is one.
 enum Lookup<C> {
-    /// The connection and its generation.
-    Found(C, u64),
+    Found {
+        connection: C,
+        generation: u64,
+    },
     /// It is being opened. The subscriber is woken.
     Pending,
     /// There will be none soon.
@@ -76,7 +80,7 @@ impl<R: Connect> TrackingConnection<R> {
 
     /// Returns the connection, if it is open.
     pub(crate) fn connection(&self) -> Option<R::Connection> {
-        match &lock(&self.state).phase {
+        match lock(&self.state).phase() {
             TrackingPhase::Up { connection, .. } => Some(connection.clone()),
             _ => None,
         }
@@ -84,7 +88,7 @@ impl<R: Connect> TrackingConnection<R> {
 
     /// Closes the connection, because the next server may be another one. The watches end.
     pub(crate) fn disconnect(&self) {
-        self.change(|state| match state.phase {
+        self.change(|state| match state.phase() {
             TrackingPhase::Connecting { .. } | TrackingPhase::Up { .. } => {
                 Some(TrackingPhase::Idle)
             }
@@ -92,7 +96,8 @@ impl<R: Connect> TrackingConnection<R> {
         });
     }
 
-    /// Ends the watches of the keys whose slots have moved. A server reports no move of a key that does not exist.
+    /// Ends the watches of the keys whose slots have moved. A server reports no move of a key that
+    /// does not exist.
     pub(crate) fn end_watches(&self, has_moved: impl Fn(&str) -> bool) {
         let subscribers = lock(&self.state).subscribers_of(has_moved);
         subscribers
@@ -106,31 +111,33 @@ impl<R: Connect> TrackingConnection<R> {
     }
 
     /// Finds the connection. Starts to open one if there is none.
-    fn look_up(self: &Arc<Self>) -> Lookup<R::Connection> {
+    fn get_or_connect(self: &Arc<Self>) -> Lookup<R::Connection> {
         let now = self.runtime.now();
-        let generation = {
-            let mut state = lock(&self.state);
-            match &state.phase {
-                TrackingPhase::Up { connection, .. } => {
-                    return Lookup::Found(connection.clone(), state.generation);
-                }
-                TrackingPhase::Connecting { is_late: false, .. } => return Lookup::Pending,
-                TrackingPhase::BackingOff(until) if now < *until => return Lookup::Unavailable,
-                TrackingPhase::Connecting { .. } | TrackingPhase::Closed => {
-                    return Lookup::Unavailable;
-                }
-                TrackingPhase::Idle | TrackingPhase::BackingOff(_) => {}
+        let mut state = lock(&self.state);
+        if state.is_unavailable(now) {
+            return Lookup::Unavailable;
+        }
+
+        match state.phase() {
+            TrackingPhase::Up { connection, .. } => Lookup::Found {
+                connection: connection.clone(),
+                generation: state.generation(),
+            },
+            TrackingPhase::Connecting { .. } => Lookup::Pending,
+            TrackingPhase::Closed => Lookup::Unavailable,
+            TrackingPhase::Idle | TrackingPhase::BackingOff(_) => {
+                let generation = state.connect();
+                drop(state);
+
+                self.start_task(generation);
+                Lookup::Pending
             }
-            state.connect()
-        };
-        self.start_task(generation);
-        Lookup::Pending
+        }
     }
 
     /// Whether the connection of this generation is in use.
     fn is_in_use(&self, generation: u64) -> bool {
-        let state = lock(&self.state);
-        state.generation == generation && matches!(state.phase, TrackingPhase::Up { .. })
+        lock(&self.state).is_up(generation)
     }
 
     /// Takes a message that the server has sent without a request.
@@ -148,22 +155,24 @@ impl<R: Connect> TrackingConnection<R> {
                 _ => self.notify(TrackingState::all_subscribers),
             },
             PushKind::Disconnection => {
-                self.on_disconnect(generation, &Cause::new(CauseKind::Disconnected))
+                self.on_disconnect(generation, &Cause::new(CauseKind::Disconnected));
             }
             _ => {}
         }
     }
 
-    /// The connection of this generation broke, or could not be opened.
+    /// Begins the backoff after the connection of this generation broke, or could not be opened.
+    /// The failure of an earlier generation is ignored.
     fn on_disconnect(&self, generation: u64, cause: &Cause) {
         let now = self.runtime.now();
         let phase = self.change(|state| {
-            if state.generation != generation {
+            if state.generation() != generation {
                 return None;
             }
-            state
-                .back_off(now, cause, random_seed(&self.runtime).unwrap_or(u64::MAX))
-                .map(TrackingPhase::BackingOff)
+
+            let random = random_seed(&self.runtime).unwrap_or(u64::MAX);
+            let until = state.back_off(now, cause, random)?;
+            Some(TrackingPhase::BackingOff(until))
         });
         if let Some(TrackingPhase::BackingOff(until)) = phase {
             let pause = until.saturating_since(now);
@@ -184,24 +193,26 @@ impl<R: Connect> TrackingConnection<R> {
         }
     }
 
-    /// Changes the phase and wakes all subscribers. The old phase is dropped outside the lock, because dropping a
-    /// connection may run foreign code.
+    /// Enters the phase that `next` returns, wakes all subscribers, and returns that phase. Does
+    /// nothing if `next` returns `None`, or the connection is closed for good.
     fn change(
         &self,
         next: impl FnOnce(&mut TrackingState<R::Connection>) -> Option<TrackingPhase<R::Connection>>,
     ) -> Option<TrackingPhase<R::Connection>> {
-        let (before, after, subscribers) = {
-            let mut state = lock(&self.state);
-            if matches!(state.phase, TrackingPhase::Closed) {
-                return None;
-            }
-            let after = next(&mut state)?;
-            let before = std::mem::replace(&mut state.phase, after.clone());
-            (before, after, state.all_subscribers())
-        };
+        let mut state = lock(&self.state);
+        if matches!(state.phase(), TrackingPhase::Closed) {
+            return None;
+        }
+
+        let after = next(&mut state)?;
+        let before = state.replace_phase(after.clone());
+        let subscribers = state.all_subscribers();
+        drop(state);
+
+        // Dropping a connection may run foreign code, so the lock is released first.
         drop(before);
         for subscriber in subscribers {
-            subscriber.waker.wake();
+            subscriber.wake();
         }
         Some(after)
     }

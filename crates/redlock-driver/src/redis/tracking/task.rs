@@ -26,37 +26,70 @@ impl<R: Connect> TrackingConnection<R> {
             tracking: Arc::downgrade(self),
             generation,
         };
-        let replaced = match &lock(&self.state).phase {
+        let replaced = match lock(&self.state).phase() {
             TrackingPhase::Connecting { replaced, .. } => replaced.cancelled(),
             // The tracking connection was closed after the caller had decided to dial.
             _ => return,
         };
-        let (runtime, endpoint) = (self.runtime.clone(), self.endpoint.clone());
+
+        // The task ends early if another phase replaces its own.
+        let runtime = self.runtime.clone();
+        let endpoint = self.endpoint.clone();
         let task = async move {
             let run = run(&guard.tracking, runtime, endpoint, generation);
             let _ = select(pin!(run), pin!(replaced)).await;
         };
+
         if let Err(error) = fork::spawn(&self.runtime, task) {
             debug!(target: log_target::TRACKING_DIALS, node = %self.name, %error, "release notifications unavailable");
         }
     }
 
-    /// How long the connection of this generation is needed at least. Closes it if no key was watched for long enough.
-    fn needed_until(&self, generation: u64) -> Option<Instant> {
+    /// Closes the connection of this generation if no key has been watched for [`IDLE_TIMEOUT`]. If
+    /// it stays open, returns when to check again.
+    fn close_if_idle(&self, generation: u64) -> Option<Instant> {
         let now = self.runtime.now();
-        let mut until = None;
+        let mut check_at = None;
+
         self.change(|state| {
-            if state.generation != generation || !matches!(state.phase, TrackingPhase::Up { .. }) {
+            if !state.is_up(generation) {
                 return None;
             }
-            let end = if state.is_watched() { now } else { state.used }.saturating_add(IDLE);
-            until = (now < end).then_some(end);
-            until.is_none().then_some(TrackingPhase::Idle)
+
+            let idle_at = state.last_used(now).saturating_add(IDLE_TIMEOUT);
+            if now >= idle_at {
+                return Some(TrackingPhase::Idle);
+            }
+            check_at = Some(idle_at);
+            None
         });
-        until
+        check_at
+    }
+
+    /// Takes the result of the attempt of this generation. Returns whether its connection is used.
+    fn on_dialled(&self, generation: u64, result: Result<R::Connection, Cause>) -> bool {
+        let connection = match result {
+            Ok(connection) => connection,
+            Err(cause) => {
+                self.on_disconnect(generation, &cause);
+                return false;
+            }
+        };
+
+        let now = self.runtime.now();
+        let phase = self.change(|state| state.connected(generation, now, connection));
+        if phase.is_none() {
+            return false;
+        }
+
+        debug!(target: log_target::TRACKING_DIALS, node = %self.name, generation, "tracking keys");
+        true
     }
 }
 
+/// Opens the connection of this generation, and closes it when it is idle.
+///
+/// While it waits, it holds only a weak reference, so that the node can be dropped.
 async fn run<R: Connect>(
     tracking: &Weak<TrackingConnection<R>>,
     runtime: R,
@@ -72,45 +105,33 @@ async fn run<R: Connect>(
             tracking.on_push(generation, &message);
         }
     });
+
     let progress = Progress::default();
-    let mut connecting = pin!(within(&runtime, limit, &progress, |attempt| connect(
-        &runtime, &endpoint, attempt, &pushes
-    )));
-    let connected = match timeout::timeout_at(
-        &runtime,
-        runtime.now().saturating_add(limit),
-        &mut connecting,
-    )
-    .await
-    {
-        Some(connected) => connected,
+    let attempt = |attempt| connect(&runtime, &endpoint, attempt, &pushes);
+    let mut connecting = pin!(within(&runtime, limit, &progress, attempt));
+
+    let late_at = runtime.now().saturating_add(limit);
+    let result = match timeout::timeout_at(&runtime, late_at, &mut connecting).await {
+        Some(result) => result,
         None => {
-            tracking
-                .upgrade()
-                .map(|tracking| tracking.change(|state| state.late(generation)));
+            // The present watches stop waiting. The attempt goes on for later ones.
+            if let Some(tracking) = tracking.upgrade() {
+                tracking.change(|state| state.late(generation));
+            }
             connecting.await
         }
     };
-    {
-        let Some(tracking) = tracking.upgrade() else {
-            return;
-        };
-        match connected {
-            Ok(connection) => {
-                let now = runtime.now();
-                if tracking
-                    .change(|state| state.connected(generation, now, connection))
-                    .is_none()
-                {
-                    return;
-                }
-                debug!(target: log_target::TRACKING_DIALS, node = %tracking.name, generation, "tracking keys");
-            }
-            Err(cause) => return tracking.on_disconnect(generation, &cause),
-        }
+
+    let is_open = match tracking.upgrade() {
+        Some(tracking) => tracking.on_dialled(generation, result),
+        None => false,
+    };
+    if !is_open {
+        return;
     }
+
     while let Some(tracking) = tracking.upgrade() {
-        let Some(until) = tracking.needed_until(generation) else {
+        let Some(until) = tracking.close_if_idle(generation) else {
             return;
         };
         drop(tracking);
@@ -126,6 +147,7 @@ async fn connect<R: Connect>(
     pushes: &PushSender,
 ) -> Result<R::Connection, Cause> {
     let connection = endpoint.connect(runtime, &attempt, Some(pushes)).await?;
+
     let reply = connection
         .call(cmd("CLIENT").arg("TRACKING").arg("ON").to_owned())
         .await;
@@ -152,4 +174,4 @@ impl<R: Connect> Drop for TaskGuard<R> {
 }
 
 /// How long a connection is kept while no key is watched.
-pub(super) const IDLE: Duration = Duration::from_secs(60);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -8,8 +8,8 @@ use futures_util::FutureExt as _;
 use redis::{RedisResult, Value};
 
 use super::TrackingConnection;
-use super::state::{MOST_WATCHES, REFUSED};
-use super::task::IDLE;
+use super::state::{MAX_WATCHES, REFUSAL_BACKOFF};
+use super::task::IDLE_TIMEOUT;
 use crate::redis::testing::{FakeDial, FakeServer};
 use crate::request::{KeyState, KeyWatch, ValueDigest};
 
@@ -114,16 +114,16 @@ async fn idle_connection_is_closed_and_opened_again() {
     let mut first = connected(&server, &tracking).await;
     server.reply(0, 1, text("a"));
     assert!(see(&mut first).await.is_some());
-    tokio::time::sleep(10 * IDLE).await;
+    tokio::time::sleep(10 * IDLE_TIMEOUT).await;
     assert_eq!(server.dropped(), 0, "it is watched");
     drop(first);
-    tokio::time::sleep(IDLE / 2).await;
+    tokio::time::sleep(IDLE_TIMEOUT / 2).await;
     let mut second = watch(&tracking, "k");
     assert_eq!(see(&mut second).await, None);
     drop(second);
-    tokio::time::sleep(IDLE - Duration::from_secs(1)).await;
+    tokio::time::sleep(IDLE_TIMEOUT - Duration::from_secs(1)).await;
     assert_eq!((server.dialled(), server.dropped()), (1, 0));
-    tokio::time::sleep(IDLE + Duration::from_secs(1)).await;
+    tokio::time::sleep(IDLE_TIMEOUT + Duration::from_secs(1)).await;
     assert_eq!(server.dropped(), 1);
     let mut third = watch(&tracking, "k");
     assert_eq!(see(&mut third).await, None);
@@ -142,7 +142,7 @@ async fn refusal_is_remembered_for_a_minute() {
         error(b"-NOPERM User locker has no permissions to run the 'client|tracking' command\r\n"),
     );
     assert_eq!(see(&mut refused).await, Some(KeyState::Ended));
-    tokio::time::sleep(REFUSED - Duration::from_secs(1)).await;
+    tokio::time::sleep(REFUSAL_BACKOFF - Duration::from_secs(1)).await;
     assert!(tracking.watch(&"k".into()).is_none());
     assert_eq!((server.dialled(), server.dropped()), (1, 1));
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -327,7 +327,7 @@ async fn closing_or_dropping_ends_the_task() {
 #[tokio::test(start_paused = true)]
 async fn watches_are_bounded() {
     let tracking = tracking(&FakeServer::new([]));
-    let mut watches: Vec<_> = (0..MOST_WATCHES).map(|_| watch(&tracking, "k")).collect();
+    let mut watches: Vec<_> = (0..MAX_WATCHES).map(|_| watch(&tracking, "k")).collect();
     assert!(tracking.watch(&"k".into()).is_none());
     watches.pop();
     watches.push(watch(&tracking, "other"));

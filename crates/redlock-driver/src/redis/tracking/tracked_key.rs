@@ -20,8 +20,8 @@ use crate::runtime::{lock, timeout};
 
 /// Reads a key, and is notified when it changes.
 ///
-/// A server reports a change only to clients that have read the key after the change before. So the key is read once
-/// after each change.
+/// A server reports a change only to clients that have read the key after the change before. So the
+/// key is read once after each change.
 pub(super) struct TrackedKey<R: Connect> {
     tracking: Arc<TrackingConnection<R>>,
     key: Arc<str>,
@@ -35,11 +35,18 @@ enum WatchStep {
     /// Read the key as soon as there is a connection.
     Read,
     /// The reply on the connection of this generation is on its way.
-    Reading(u64, BoxFuture<'static, Result<Value, Cause>>),
-    /// The server reports the next change on the connection of this generation. If the key exists, the future makes the
-    /// server notice its expiry, and resolves if it has none or the connection fails.
-    Tracking(u64, Option<BoxFuture<'static, Result<(), Cause>>>),
-    /// The slot of the key is being moved. The key is read again after this pause, unless the move has ended.
+    Reading {
+        generation: u64,
+        reply: BoxFuture<'static, Result<Value, Cause>>,
+    },
+    /// The server reports the next change on the connection of this generation.
+    Tracking {
+        generation: u64,
+        /// Runs [`KeyReader::expire`] while the key exists and may expire.
+        expiry: Option<BoxFuture<'static, Result<(), Cause>>>,
+    },
+    /// The slot of the key is being moved. The key is read again after this pause, unless the move
+    /// has ended.
     Redirected(BoxFuture<'static, ()>),
     Ended,
 }
@@ -64,10 +71,58 @@ impl<R: Connect> TrackingConnection<R> {
 }
 
 impl<R: Connect> TrackedKey<R> {
+    /// Sends the `GET` of the key.
+    fn start_read(&mut self, connection: R::Connection, generation: u64) {
+        // The reply will include all changes that have been reported so far.
+        self.subscriber.take_changed();
+
+        let reply = self.reader(connection).send("GET").boxed();
+        self.step = WatchStep::Reading { generation, reply };
+    }
+
+    /// Takes the reply to the `GET`, and enters the next step. Returns the state of the key, or
+    /// `None` if it is read again after a pause.
+    fn on_read(&mut self, generation: u64, reply: Result<Value, Cause>) -> Option<KeyState> {
+        // A redirect of a later read ends the watch, which makes its caller ask and follow it.
+        let is_redirect = |cause: &Cause| matches!(cause.code(), Some("ASK" | "MOVED"));
+        if !self.has_read && reply.as_ref().is_err_and(is_redirect) {
+            let runtime = self.tracking.runtime.clone();
+            let pause = async move { timeout::sleep(&runtime, READ_INTERVAL).await };
+            self.step = WatchStep::Redirected(pause.boxed());
+            return None;
+        }
+        self.has_read = true;
+
+        let state = match key_state(reply) {
+            Ok(state) => state,
+            Err(cause) => {
+                self.fail(generation, &cause);
+                return Some(KeyState::Ended);
+            }
+        };
+
+        let expiry = match (state, self.tracking.connection()) {
+            (KeyState::Held(_), Some(connection)) => Some(self.reader(connection).expire().boxed()),
+            _ => None,
+        };
+        self.step = WatchStep::Tracking { generation, expiry };
+        Some(state)
+    }
+
+    /// Ends this watch after a command has failed, and the connection too if other keys would fail
+    /// as well.
+    fn fail(&mut self, generation: u64, cause: &Cause) {
+        if !is_about_one_key(cause) {
+            self.tracking.on_disconnect(generation, cause);
+        }
+        self.step = WatchStep::Ended;
+    }
+
     fn reader(&self, connection: R::Connection) -> KeyReader<R> {
         KeyReader {
             runtime: self.tracking.runtime.clone(),
-            // Until a read has its reply, callers ask after each `retry_delay`. So a slow server need not cost a connection.
+            // Until a read has its reply, callers ask after each `retry_delay`. So a slow server
+            // need not cost a connection.
             timeout: backoff::BACKGROUND.max(*lock(&self.tracking.timeout)),
             connection,
             key: Arc::clone(&self.key),
@@ -97,23 +152,25 @@ impl<R: Connect> KeyReader<R> {
 
     /// Touches the key when it expires, and resolves only if that fails or the key has no expiry.
     ///
-    /// A server reports an expired key when it removes it. Among many keys that can take minutes, unless a command
-    /// touches the key.
+    /// A server reports an expired key when it removes it. Among many keys that can take minutes,
+    /// unless a command touches the key.
     async fn expire(self) -> Result<(), Cause> {
-        let (mut name, mut pause) = ("PTTL", PAUSE);
+        let mut command = "PTTL";
+        let mut pause = READ_INTERVAL;
+
         loop {
             timeout::sleep(&self.runtime, pause).await;
-            pause = match self.clone().send(name).await {
+            pause = match self.clone().send(command).await {
                 Ok(Value::Int(left @ 0..)) => Duration::from_millis(left.unsigned_abs() + 1),
+                // The key has no expiry.
                 Ok(Value::Int(-1)) => return Ok(()),
+                // The key is gone, and the server reports that.
                 Ok(Value::Int(_)) => return pending().await,
-                Ok(_) => PAUSE,
-                // The user has no permission for `PTTL`, so the key is read again and again.
-                Err(cause)
-                    if name == "PTTL"
-                        && (cause.problem().is_forbidden() || cause.code() == Some("ERR")) =>
-                {
-                    name = "GET";
+                // This is the reply to `GET`.
+                Ok(_) => READ_INTERVAL,
+                // Without `PTTL`, the key is read again and again.
+                Err(cause) if command == "PTTL" && is_command_refused(&cause) => {
+                    command = "GET";
                     Duration::ZERO
                 }
                 Err(cause) => return Err(cause),
@@ -122,92 +179,64 @@ impl<R: Connect> KeyReader<R> {
     }
 }
 
-/// How long a key stays unchanged before its expiry is looked up: most leases end sooner, and cost no command for that.
-/// It is also the time between two reads where the server cannot report.
-const PAUSE: Duration = Duration::from_millis(200);
+/// How long a key stays unchanged before its expiry is looked up: most leases end sooner, and cost
+/// no command for that. It is also the time between two reads where the server cannot report.
+const READ_INTERVAL: Duration = Duration::from_millis(200);
 
 impl<R: Connect> KeyWatch for TrackedKey<R> {
     fn never_expires(&self) -> bool {
         self.never_expires
     }
 
+    /// Goes through the [steps](WatchStep) until one has a state to report, or has to wait.
     fn poll_state(&mut self, cx: &mut Context<'_>) -> Poll<KeyState> {
         // The waker is registered before the state is read, so that no change is missed.
-        self.subscriber.waker.register(cx.waker());
+        self.subscriber.register(cx.waker());
+
         loop {
             match &mut self.step {
-                WatchStep::Read => match self.tracking.look_up() {
-                    Lookup::Found(connection, generation) => {
-                        self.subscriber.take_changed();
-                        self.step = WatchStep::Reading(
-                            generation,
-                            self.reader(connection).send("GET").boxed(),
-                        );
-                    }
+                WatchStep::Read => match self.tracking.get_or_connect() {
+                    Lookup::Found {
+                        connection,
+                        generation,
+                    } => self.start_read(connection, generation),
                     Lookup::Pending => return Poll::Pending,
                     Lookup::Unavailable => self.step = WatchStep::Ended,
                 },
-                WatchStep::Reading(generation, reply) => {
+                WatchStep::Reading { generation, reply } => {
                     let generation = *generation;
-                    let Poll::Ready(reply) = reply.poll_unpin(cx) else {
-                        return Poll::Pending;
-                    };
-                    let state = match reply {
-                        Ok(Value::Nil) => Ok(KeyState::Free),
-                        Ok(Value::BulkString(value)) => Ok(KeyState::Held(ValueDigest::of(&value))),
-                        Ok(_) => Err(Cause::new(CauseKind::UnexpectedReply)),
-                        // A key of another type excludes leases as any key does.
-                        Err(cause) if cause.code() == Some("WRONGTYPE") => {
-                            Ok(KeyState::Held(ValueDigest::of(&[])))
-                        }
-                        // After the first read, the end of the watch makes its caller ask and follow the redirect.
-                        Err(cause)
-                            if !self.has_read && matches!(cause.code(), Some("ASK" | "MOVED")) =>
-                        {
-                            let runtime = self.tracking.runtime.clone();
-                            self.step = WatchStep::Redirected(
-                                async move { timeout::sleep(&runtime, PAUSE).await }.boxed(),
-                            );
-                            continue;
-                        }
-                        Err(cause) => Err(cause),
-                    };
-                    self.has_read = true;
-                    let state = state.unwrap_or_else(|cause| {
-                        if !is_about_one_key(&cause) {
-                            self.tracking.on_disconnect(generation, &cause);
-                        }
-                        KeyState::Ended
-                    });
-                    self.step = match (state, self.tracking.connection()) {
-                        (KeyState::Ended, _) => WatchStep::Ended,
-                        (KeyState::Held(_), Some(connection)) => WatchStep::Tracking(
-                            generation,
-                            Some(self.reader(connection).expire().boxed()),
-                        ),
-                        _ => WatchStep::Tracking(generation, None),
-                    };
-                    return Poll::Ready(state);
+                    let reply = ready!(reply.poll_unpin(cx));
+                    if let Some(state) = self.on_read(generation, reply) {
+                        return Poll::Ready(state);
+                    }
                 }
-                WatchStep::Tracking(generation, expiry) => {
+                WatchStep::Tracking { generation, expiry } => {
+                    let generation = *generation;
                     if self.subscriber.take_changed() {
-                        (self.step, self.never_expires) = (WatchStep::Read, false);
+                        self.step = WatchStep::Read;
+                        self.never_expires = false;
                         return Poll::Ready(KeyState::Changed);
                     }
-                    if self.tracking.is_in_use(*generation) && !self.subscriber.has_moved() {
-                        let Some(lookup) = expiry else {
-                            return Poll::Pending;
-                        };
-                        let Err(cause) = ready!(lookup.poll_unpin(cx)) else {
-                            (*expiry, self.never_expires) = (None, true);
-                            return Poll::Pending;
-                        };
-                        if !is_about_one_key(&cause) {
-                            self.tracking.on_disconnect(*generation, &cause);
-                        }
+
+                    // Without its connection or its slot, the server reports no further change.
+                    if !self.tracking.is_in_use(generation) || self.subscriber.has_moved() {
+                        self.step = WatchStep::Ended;
+                        continue;
                     }
-                    self.step = WatchStep::Ended;
+
+                    let Some(expire) = expiry else {
+                        return Poll::Pending;
+                    };
+                    match ready!(expire.poll_unpin(cx)) {
+                        Ok(()) => {
+                            *expiry = None;
+                            self.never_expires = true;
+                            return Poll::Pending;
+                        }
+                        Err(cause) => self.fail(generation, &cause),
+                    }
                 }
+                // `Changed` makes the caller ask at once, and so reach the new primary.
                 WatchStep::Redirected(_) if self.subscriber.has_moved() => {
                     self.step = WatchStep::Ended;
                     return Poll::Ready(KeyState::Changed);
@@ -220,6 +249,23 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
             }
         }
     }
+}
+
+/// Returns what the reply to `GET` says about a key.
+fn key_state(reply: Result<Value, Cause>) -> Result<KeyState, Cause> {
+    match reply {
+        Ok(Value::Nil) => Ok(KeyState::Free),
+        Ok(Value::BulkString(value)) => Ok(KeyState::Held(ValueDigest::of(&value))),
+        Ok(_) => Err(Cause::new(CauseKind::UnexpectedReply)),
+        // A key of another type excludes leases as any key does.
+        Err(cause) if cause.code() == Some("WRONGTYPE") => Ok(KeyState::Held(ValueDigest::of(&[]))),
+        Err(cause) => Err(cause),
+    }
+}
+
+/// Returns whether the user may not send a command, or the server does not have it.
+fn is_command_refused(cause: &Cause) -> bool {
+    cause.problem().is_forbidden() || cause.code() == Some("ERR")
 }
 
 /// Whether other keys can still be read after this failure.
