@@ -11,82 +11,109 @@ pub(crate) fn encode(request: &Request, syntax: Syntax, out: &mut PackedPipeline
     let ttl = request.ttl.map(|ttl| Decimal::of(ttl.as_millis()));
     let replacement = request.replacement();
     let replacement = replacement.as_ref().map(|token| token.as_bytes());
+
     match (syntax, token, ttl.as_deref()) {
         (Syntax::SetNx, Some(token), Some(ttl)) => {
             out.push([b"SET", key, token, b"NX", b"PX", ttl], 0);
         }
         (Syntax::SetIfEq, Some(token), Some(ttl)) => {
-            out.push(
-                [
-                    b"SET",
-                    key,
-                    replacement.unwrap_or(token),
-                    b"IFEQ",
-                    token,
-                    b"PX",
-                    ttl,
-                ],
-                0,
-            );
+            let value = replacement.unwrap_or(token);
+            out.push([b"SET", key, value, b"IFEQ", token, b"PX", ttl], 0);
         }
         (Syntax::DelIfEq, Some(token), _) => out.push([b"DELIFEQ", key, token], 0),
         (Syntax::DelEx, Some(token), _) => out.push([b"DELEX", key, b"IFEQ", token], 0),
         (Syntax::Get, ..) => out.push([b"GET", key], 0),
         (Syntax::Pttl, ..) => out.push([b"PTTL", key], 0),
         (_, token, ttl) => {
-            let (keys, details) = (request.keys(), request.details.as_deref());
-            let fence = details.and_then(|details| details.fence.as_ref());
-            let proposal = details
-                .and_then(|details| details.extras.proposal)
-                .map(Decimal::of);
-            let ticket = request.ticket().map(|token| token.to_hex());
-            let ticket = ticket.as_ref().map(|token| token.as_bytes());
-            let first = [token, ttl, proposal.as_deref(), replacement.or(ticket)];
-            let last = request.arguments();
-            let counts = [
-                keys.len() + fence.iter().len(),
-                first.iter().flatten().count() + last.len(),
-            ];
-            begin_script(request.description, syntax, counts, out);
-            keys.iter()
-                .chain(fence)
-                .for_each(|key| out.word(key.as_bytes()));
-            first
-                .iter()
-                .flatten()
-                .for_each(|argument| out.word(argument));
-            last.iter().for_each(|argument| out.word(argument));
+            let words = LeaseWords {
+                token,
+                ttl,
+                replacement,
+            };
+            encode_script(request, syntax, words, out);
         }
     }
 }
 
-/// Appends one call of a queue's script, with the keys of `first` and the arguments of all requests.
+/// The arguments that scripts have in common with plain commands.
+#[derive(Clone, Copy)]
+struct LeaseWords<'a> {
+    token: Option<&'a [u8]>,
+    ttl: Option<&'a [u8]>,
+    replacement: Option<&'a [u8]>,
+}
+
+/// Appends a request as the call of its script. Each script expects those of the keys and arguments
+/// below that its requests have, in this order.
+#[inline]
+fn encode_script(
+    request: &Request,
+    syntax: Syntax,
+    words: LeaseWords<'_>,
+    out: &mut PackedPipeline,
+) {
+    let details = request.details.as_deref();
+    let keys = request.keys();
+    let fence_key = details.and_then(|details| details.fence.as_ref());
+
+    let proposal = details.and_then(|details| details.extras.proposal);
+    let proposal = proposal.map(Decimal::of);
+    let ticket = request.ticket().map(|token| token.to_hex());
+    let ticket = ticket.as_ref().map(|token| token.as_bytes());
+    let other_token = words.replacement.or(ticket);
+    let of_lease = [words.token, words.ttl, proposal.as_deref(), other_token];
+    let further = request.arguments();
+
+    let key_count = keys.len() + usize::from(fence_key.is_some());
+    let argument_count = of_lease.iter().flatten().count() + further.len();
+    begin_script(
+        request.description,
+        syntax,
+        [key_count, argument_count],
+        out,
+    );
+
+    for key in keys.iter().chain(fence_key) {
+        out.word(key.as_bytes());
+    }
+    for argument in of_lease.iter().flatten() {
+        out.word(argument);
+    }
+    for argument in further {
+        out.word(argument);
+    }
+}
+
+/// Appends one call of a queue's script, with the keys of `first` and the arguments of all
+/// requests.
 pub(super) fn encode_joined<'a>(
     first: &'a Request,
     others: impl Iterator<Item = &'a Request> + Clone,
     syntax: Syntax,
     out: &mut PackedPipeline,
 ) {
-    let (keys, all) = (first.keys(), std::iter::once(first).chain(others));
-    let count = all
-        .clone()
-        .map(|it| it.token.iter().len() + it.ttl.iter().len() + it.arguments().len())
-        .sum();
-    begin_script(first.description, syntax, [keys.len(), count], out);
-    keys.iter().for_each(|key| out.word(key.as_bytes()));
+    let keys = first.keys();
+    let all = std::iter::once(first).chain(others);
+    let arguments_of = |it: &Request| {
+        usize::from(it.token.is_some()) + usize::from(it.ttl.is_some()) + it.arguments().len()
+    };
+    let argument_count = all.clone().map(arguments_of).sum();
+    begin_script(first.description, syntax, [keys.len(), argument_count], out);
+
+    for key in keys {
+        out.word(key.as_bytes());
+    }
+
     for request in all {
-        request
-            .value()
-            .iter()
-            .for_each(|token| out.word(token.as_bytes()));
-        request
-            .ttl
-            .iter()
-            .for_each(|ttl| out.word(&Decimal::of(ttl.as_millis())));
-        request
-            .arguments()
-            .iter()
-            .for_each(|argument| out.word(argument));
+        if let Some(token) = request.value() {
+            out.word(token.as_bytes());
+        }
+        if let Some(ttl) = request.ttl {
+            out.word(&Decimal::of(ttl.as_millis()));
+        }
+        for argument in request.arguments() {
+            out.word(argument);
+        }
     }
 }
 
@@ -101,14 +128,10 @@ pub(crate) fn begin_script(
         Syntax::EvalSha => ("EVALSHA", description.digest()),
         _ => ("EVAL", description.script),
     };
-    out.push(
-        [
-            verb.as_bytes(),
-            script.as_bytes(),
-            &Decimal::of(keys as u64),
-        ],
-        keys + arguments,
-    );
+
+    let key_count = Decimal::of(keys as u64);
+    let first_words = [verb.as_bytes(), script.as_bytes(), &key_count];
+    out.push(first_words, keys + arguments);
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ pub(crate) fn error_reply(error: &RedisError) -> Result<Reply, Fault> {
     if let Some(code) = reply_code(error) {
         return Ok(Reply::Error(reply::server_error(code, error.detail())));
     }
+
     let cause = |kind| Cause::with_detail(kind, library_text(error));
     Err(match error.kind() {
         ErrorKind::Io if error.is_timeout() => Fault::Unknown(Cause::new(CauseKind::Timeout)),
@@ -31,8 +32,8 @@ pub(crate) fn error_reply(error: &RedisError) -> Result<Reply, Fault> {
         ErrorKind::Client | ErrorKind::InvalidClientConfig => {
             Fault::NotExecuted(cause(CauseKind::Rejected))
         }
-        // The remaining kinds may follow an earlier try of the same command: a connection that reconnects by itself, or one to a
-        // cluster, may have sent it once already.
+        // The remaining kinds may follow an earlier try of the same command: a connection that
+        // reconnects by itself, or one to a cluster, may have sent it once already.
         ErrorKind::AuthenticationFailed | ErrorKind::RESP3NotSupported => {
             Fault::Unknown(cause(CauseKind::Rejected))
         }
@@ -44,17 +45,16 @@ pub(crate) fn error_reply(error: &RedisError) -> Result<Reply, Fault> {
     })
 }
 
-/// The beginning of the error that a server at its `maxclients` sends, before it closes the connection.
+/// The beginning of the error that a server at its `maxclients` sends, before it closes the
+/// connection.
 pub(crate) const MAX_CLIENTS: &str = "max number of clients";
 
 /// Converts the error of an attempt to connect. No command was sent, so this is the cause of a
 /// [`Fault::NotExecuted`]. The text never has the `password`.
 pub(crate) fn connect_cause(error: &RedisError, password: Option<&str>) -> Cause {
     // The error of reading the system's CA certificates has its I/O error one level deeper.
-    if let Some(cause) = io_error(error)
-        .or_else(|| error.source()?.source()?.downcast_ref())
-        .and_then(io_cause)
-    {
+    let io = io_error(error).or_else(|| error.source()?.source()?.downcast_ref());
+    if let Some(cause) = io.and_then(io_cause) {
         return cause;
     }
     if let Some(cause) = system_certificates_cause(error) {
@@ -159,7 +159,8 @@ fn library_text(error: &RedisError) -> String {
     format!("{}: {description}", error.category())
 }
 
-/// Converts the error of a command that belongs to no lease. For the program too, and not part of the API.
+/// Converts the error of a command that belongs to no lease. For the program too, and not part of
+/// the API.
 #[must_use]
 pub fn query_cause(error: RedisError) -> Cause {
     match (reply_code(&error), io_error(&error)) {
@@ -171,17 +172,20 @@ pub fn query_cause(error: RedisError) -> Cause {
     }
 }
 
-/// Whether the connection is closed after this error, or its next reply may belong to another command.
+/// Whether the connection is closed after this error, or its next reply may belong to another
+/// command.
 pub(crate) fn breaks_connection(error: &RedisError) -> bool {
     reply_code(error).is_none() && (error.is_io_error() || error.is_unrecoverable_error())
 }
 
-/// Returns the code of the server's reply to the command itself. From `redis` 1.8.4 on, a refused `AUTH` has a code too. It
-/// may be a plain `ERR`, and on a connection that reconnects by itself, it says nothing about the command.
+/// Returns the code of the server's reply to the command itself. From `redis` 1.8.4 on, a refused
+/// `AUTH` has a code too. It may be a plain `ERR`, and on a connection that reconnects by itself,
+/// it says nothing about the command.
 fn reply_code(error: &RedisError) -> Option<&str> {
-    error
-        .code()
-        .filter(|_| error.kind() != ErrorKind::AuthenticationFailed)
+    if error.kind() == ErrorKind::AuthenticationFailed {
+        return None;
+    }
+    error.code()
 }
 
 /// The cause for a command that was in flight when its connection broke.
@@ -200,8 +204,9 @@ fn disconnected(error: &RedisError) -> Cause {
     }
 }
 
-/// The error of a connection on which the server has sent a message without a request. If that message is an error, it
-/// says why the server closes the connection, such as `ERR max number of clients reached`.
+/// The error of a connection on which the server has sent a message without a request. If that
+/// message is an error, it says why the server closes the connection, such as
+/// `ERR max number of clients reached`.
 #[cfg(feature = "aio")]
 pub(crate) fn unexpected_message(value: &redis::Value) -> io::Error {
     match value {
@@ -213,7 +218,8 @@ pub(crate) fn unexpected_message(value: &redis::Value) -> io::Error {
     }
 }
 
-/// `connection refused` rather than `Connection refused (os error 111)`, and the error's own text if it has one.
+/// `connection refused` rather than `Connection refused (os error 111)`, and the error's own text
+/// if it has one.
 fn io_text(error: &io::Error) -> String {
     if error.raw_os_error().is_some() && KNOWN.contains(&error.kind()) {
         error.kind().to_string()
@@ -258,8 +264,9 @@ mod tests {
     }
     use Outcome::{Not, Unknown};
 
-    /// Every kind of the `redis` crate except `Serialize`, which exists only with its `json` feature and
-    /// like all that is not named counts as unknown. The columns: the kind, a plain SET, a script.
+    /// Every kind of the `redis` crate except `Serialize`, which exists only with its `json`
+    /// feature and like all that is not named counts as unknown. The columns: the kind, a plain
+    /// SET, a script.
     const TABLE: [(ErrorKind, Outcome, Outcome); 26] = [
         (ErrorKind::Parse, Unknown, Unknown),
         (ErrorKind::AuthenticationFailed, Unknown, Unknown),
@@ -353,8 +360,8 @@ mod tests {
         redis::parse_redis_value(format!("-{code} why\r\n").as_bytes()).unwrap()
     }
 
-    /// The crate's enums are non-exhaustive, so nothing here fails to compile when they grow. To move
-    /// to another minor version, compare them with the tables above, then change this line.
+    /// The crate's enums are non-exhaustive, so nothing here fails to compile when they grow. To
+    /// move to another minor version, compare them with the tables above, then change this line.
     #[test]
     fn the_tables_were_made_for_this_minor_version() {
         let lock = Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -7,12 +7,12 @@ use redlock_core::{Cause, CauseKind, Problem, Reply, printable};
 
 /// Returns `host:port`.
 pub(crate) fn address_name(host: &str, port: u16) -> Arc<str> {
-    printable(&if host.contains(':') {
+    let name = if host.contains(':') {
         format!("[{host}]:{port}")
     } else {
         format!("{host}:{port}")
-    })
-    .into()
+    };
+    printable(&name).into()
 }
 
 /// The fields of a reply to `INFO`.
@@ -28,7 +28,7 @@ impl<'a> InfoFields<'a> {
             .find_map(|(key, value)| (key == name).then_some(value))
     }
 
-    /// The same as a number, or 0.
+    /// Returns the value of a field as a number, or 0.
     pub(crate) fn number(self, name: &str) -> u64 {
         self.get(name)
             .and_then(|value| value.parse().ok())
@@ -36,27 +36,27 @@ impl<'a> InfoFields<'a> {
     }
 }
 
-/// The id of the server's run and the least time for which it has been running; or the field that the server does not
-/// send.
+/// The id of the server's run and the least time for which it has been running; or the field that
+/// the server does not send.
 ///
-/// Redis takes the difference between two readings of a clock of whole seconds. So a server that was started 0.1 s ago
-/// may say 1, and one second is subtracted.
+/// Redis takes the difference between two readings of a clock of whole seconds. So a server that
+/// was started 0.1 s ago may say 1, and one second is subtracted.
 pub(crate) fn uptime(info: &str) -> Result<(&str, Duration), &'static str> {
     let info = InfoFields(info);
     let run_id = info.get(RUN_ID).filter(|id| !id.is_empty()).ok_or(RUN_ID)?;
-    info.get(UPTIME)
-        .filter(|value| !value.is_empty())
-        .ok_or(UPTIME)?;
-    Ok((
-        run_id,
-        Duration::from_secs(info.number(UPTIME).saturating_sub(1)),
-    ))
+    if info.get(UPTIME).is_none_or(str::is_empty) {
+        return Err(UPTIME);
+    }
+
+    let seconds = info.number(UPTIME).saturating_sub(1);
+    Ok((run_id, Duration::from_secs(seconds)))
 }
 
 pub(crate) const RUN_ID: &str = "run_id";
 pub(crate) const UPTIME: &str = "uptime_in_seconds";
 
-/// Returns the names of the primaries of a sentinel, or `None` if this is not the reply of a sentinel.
+/// Returns the names of the primaries of a sentinel, or `None` if this is not the reply of a
+/// sentinel.
 pub(super) fn monitored(role: &Reply) -> Option<&[Reply]> {
     match role {
         Reply::Array(role) => match &role[..] {

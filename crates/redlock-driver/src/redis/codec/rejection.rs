@@ -5,38 +5,48 @@ use redlock_core::{ErrorClass, Fault, Reply, ServerError};
 use super::error::MAX_CLIENTS;
 use crate::request::Role;
 
-/// Why the same command may be sent in another syntax. Later variants say more about what the user has to do.
+/// Why the same command may be sent in another syntax. Later variants say more about what the user
+/// has to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rejection {
     /// The server does not know the command, or not with these arguments. Nothing was executed.
     Unknown,
     /// The user has no permission for it. Nothing was executed.
     Forbidden,
-    /// An unknown error, which may be how a proxy or another kind of server says the same. It is not certain that
-    /// nothing was executed.
+    /// An unknown error, which may be how a proxy or another kind of server says the same. It is
+    /// not certain that nothing was executed.
     Unclear,
 }
 
 impl Rejection {
-    /// Reads the reply to a command. `None` if another syntax would change nothing: the command was executed, it
-    /// cannot be in the state of the server or the key, or it may have been executed and must not run twice.
+    /// Reads the reply to a command. `None` if another syntax would change nothing: the command was
+    /// executed, it cannot be in the state of the server or the key, or it may have been executed
+    /// and must not run twice.
     pub(crate) fn of(role: Role, reply: &Result<Reply, Fault>) -> Option<Self> {
-        let unclear = matches!(role, Role::Extend | Role::Release).then_some(Self::Unclear);
+        // After an unclear reply the command may have run. That rules out another try, unless it
+        // compares the token first.
+        let unclear = match role {
+            Role::Extend | Role::Release => Some(Self::Unclear),
+            _ => None,
+        };
         let error = match reply {
             Err(_) | Ok(Reply::Int(0 | 1)) => return None,
             Ok(Reply::Error(error)) => error,
             Ok(_) => return unclear,
         };
+
         let says = |text| begins(error.message(), text);
         match ErrorClass::of(error.code()) {
-            // A user may have permission for a lock, and none for its waiting line. That says nothing about scripts.
+            // A user may have permission for a lock, and none for its waiting line. That says
+            // nothing about scripts.
             ErrorClass::Forbidden if role == Role::Other && is_about_key(error.message()) => None,
             ErrorClass::Forbidden => Some(Self::Forbidden),
             ErrorClass::NoScript => Some(Self::Unknown),
             ErrorClass::Generic if says("unknown command") || says("syntax error") => {
                 Some(Self::Unknown)
             }
-            // The server closes the connection, so another syntax would only fail without this reason.
+            // The server closes the connection, so another syntax would only fail without this
+            // reason.
             ErrorClass::Generic if says(MAX_CLIENTS) => None,
             ErrorClass::Generic | ErrorClass::Other if !is_from_proxy(error) => unclear,
             _ => None,
@@ -44,26 +54,28 @@ impl Rejection {
     }
 }
 
-/// Whether a `NOPERM` is about the key and not about the command. Servers word it as `No permissions to access a key`
-/// or `this user has no permissions to access one of the keys used as arguments`.
+/// Whether a `NOPERM` is about the key and not about the command. Servers word it as
+/// `No permissions to access a key` or `this user has no permissions to access one of the keys used
+/// as arguments`.
 pub(crate) fn is_about_key(message: &str) -> bool {
     message.contains(" access ")
 }
 
 /// Whether the server cannot write at the moment, and may later.
 pub(crate) fn is_transient(error: &ServerError) -> bool {
-    matches!(
+    let has_transient_code = matches!(
         ErrorClass::of(error.code()),
         ErrorClass::Unavailable
             | ErrorClass::Passing
             | ErrorClass::Redirect
             | ErrorClass::Replica
             | ErrorClass::NoLogin
-    ) || is_from_proxy(error)
-        || begins(error.message(), MAX_CLIENTS)
+    );
+    has_transient_code || is_from_proxy(error) || begins(error.message(), MAX_CLIENTS)
 }
 
-/// Whether a proxy says that it has lost the server behind it, or has none. The command may have been executed.
+/// Whether a proxy says that it has lost the server behind it, or has none. The command may have
+/// been executed.
 fn is_from_proxy(error: &ServerError) -> bool {
     let line = format!("{} {}", error.code(), error.message());
     PROXY_ERRORS.iter().any(|text| begins(&line, text))
@@ -101,7 +113,8 @@ mod tests {
         let unclear = Some(Rejection::Unclear);
         // The last column is for a fenced acquire, which may have run and must not run twice.
         let table = [
-            // Redis 6.2, 7.0 and 8.6 and Valkey 8.1 and 9.1, without the arguments that they repeat.
+            // Redis 6.2, 7.0 and 8.6 and Valkey 8.1 and 9.1, without the arguments that they
+            // repeat.
             ("ERR", "unknown command 'delifeq'", unknown, unknown),
             ("ERR", "unknown command `delex`", unknown, unknown),
             ("ERR", "syntax error", unknown, unknown),

@@ -11,12 +11,13 @@ pub(crate) fn from_value(value: Value) -> Reply {
         Value::Okay => Reply::Ok,
         Value::Nil => Reply::Nil,
         Value::Int(number) => Reply::Int(number),
-        value => convert(value, DEEPEST),
+        value => convert(value, MAX_DEPTH),
     }
 }
 
-/// Converts the reply to `SET ... IFEQ` to that of the script that does the same: 1 if the key was set, 0 if it holds
-/// something else or is missing. An integer, which the command never returns, must not be taken for either.
+/// Converts the reply to `SET ... IFEQ` to that of the script that does the same: 1 if the key was
+/// set, 0 if it holds something else or is missing. An integer, which the command never returns,
+/// must not be taken for either.
 pub(crate) fn of_set_if_equal(reply: Reply) -> Reply {
     match reply {
         Reply::Ok => Reply::Int(1),
@@ -26,28 +27,31 @@ pub(crate) fn of_set_if_equal(reply: Reply) -> Reply {
     }
 }
 
-/// Converts a server's error, without the arguments that some servers repeat in it: one of them is the token, or
-/// during the handshake the password.
+/// Converts a server's error, without the arguments that some servers repeat in it: one of them is
+/// the token, or during the handshake the password.
 pub(crate) fn from_server_error(error: &redis::ServerError) -> ServerError {
     server_error(error.code(), error.details())
 }
 
-/// The same from the code and the text of the error.
+/// Makes a server's error from its code and text. Cuts off the arguments that it repeats, which may
+/// be secret, and unwraps the error of a command within a script.
 pub(crate) fn server_error(code: &str, details: Option<&str>) -> ServerError {
     let message = details.unwrap_or_default();
     let message = match message.split_once(ECHO) {
         Some((before, _)) => before.trim_end_matches([',', ' ']),
         None => message,
     };
-    // With `cluster-allow-reads-when-down`, a cluster that is down starts a script and refuses its first write, with a
-    // plain `ERR`. It becomes `CLUSTERDOWN` here, because that code marks the script as not executed, and starts the
-    // search for another primary.
+
+    // With `cluster-allow-reads-when-down`, a cluster that is down starts a script and refuses its
+    // first write, with a plain `ERR`. It becomes `CLUSTERDOWN` here, because that code marks the
+    // script as not executed, and starts the search for another primary.
     if message.contains("while the cluster is down and readonly") {
         return ServerError::new(
             "CLUSTERDOWN",
             "The cluster is down and only accepts read commands",
         );
     }
+
     let Some(inner) = within_script(message) else {
         return ServerError::new(code, message);
     };
@@ -57,8 +61,8 @@ pub(crate) fn server_error(code: &str, details: Option<&str>) -> ServerError {
     }
 }
 
-/// The error of a command within a script. Before Redis 7 the server wraps it: `Error running script (call to
-/// f_6f0d): @user_script:1: @user_script: 1: -OOM command not allowed ...`.
+/// The error of a command within a script. Before Redis 7 the server wraps it: `Error running
+/// script (call to f_6f0d): @user_script:1: @user_script: 1: -OOM command not allowed ...`.
 fn within_script(message: &str) -> Option<&str> {
     let (_, mut inner) = message
         .strip_prefix("Error running script ")?
@@ -89,6 +93,7 @@ fn convert(value: Value, depth: usize) -> Reply {
                 .collect(),
         )
     };
+
     match value {
         Value::Nil => Reply::Nil,
         Value::Okay => Reply::Ok,
@@ -109,16 +114,17 @@ fn convert(value: Value, depth: usize) -> Reply {
         Value::Attribute { data, .. } => convert(*data, below),
         Value::Boolean(value) => Reply::Bool(value),
         Value::ServerError(error) => Reply::Error(from_server_error(&error)),
-        // Doubles, big numbers, and what the crate adds later. The type of big numbers depends on a feature of the
-        // crate, so it cannot be named here.
+        // Doubles, big numbers, and what the crate adds later. The type of big numbers depends on a
+        // feature of the crate, so it cannot be named here.
         _ => Reply::Other,
     }
 }
 
 /// More than the `redis` crate's own parser lets through.
-const DEEPEST: usize = 128;
+const MAX_DEPTH: usize = 128;
 
-/// The words before the repeated arguments in `ERR unknown command 'X', with args beginning with: 'Y'`.
+/// The words before the repeated arguments in `ERR unknown command 'X', with args beginning with:
+/// 'Y'`.
 const ECHO: &str = "with args beginning with";
 
 #[cfg(test)]
@@ -257,7 +263,7 @@ mod tests {
     #[test]
     fn deeply_nested_values_are_not_converted() {
         let mut value = Value::Okay;
-        for _ in 0..DEEPEST + 10 {
+        for _ in 0..MAX_DEPTH + 10 {
             value = Value::Array(vec![value]);
         }
         let mut reply = from_value(value);
@@ -266,7 +272,7 @@ mod tests {
             reply = inner.remove(0);
             levels += 1;
         }
-        assert_eq!((levels, reply), (DEEPEST, Reply::Other));
+        assert_eq!((levels, reply), (MAX_DEPTH, Reply::Other));
     }
 
     #[test]

@@ -1,33 +1,67 @@
 //! The syntaxes of a command, and which of them a server accepts.
 //!
-//! A lease needs `SET` with `NX` and `PX`, and scripts that compare before they delete or extend. Scripts are sent in
-//! full until the server has taken one on this connection, and by their digests from then on. Where scripts are
-//! rejected, the server may have commands that compare. We do not read from its version what a server accepts, because
-//! forks and proxies report any version. The command is sent, and if it is rejected, it is sent again in another
-//! syntax, on the same connection and within the same deadline. Only the syntax to begin with is remembered, so outdated
-//! knowledge costs a round trip, and never a wrong reply.
+//! A lease needs `SET` with `NX` and `PX`, and scripts that compare before they delete or extend.
+//! Scripts are sent in full until the server has taken one on this connection, and by their digests
+//! from then on. Where scripts are rejected, the server may have commands that compare. We do not
+//! read from its version what a server accepts, because forks and proxies report any version. The
+//! command is sent, and if it is rejected, it is sent again in another syntax, on the same
+//! connection and within the same deadline. Only the syntax to begin with is remembered, so
+//! outdated knowledge costs a round trip, and never a wrong reply.
 //!
-//! The scripts of a queue are long, so their digests follow the text at once, and are kept when a connection is replaced.
+//! The scripts of a queue are long, so their digests follow the text at once, and are kept when a
+//! connection is replaced.
 //!
-//! A lease that cannot be released must not be acquired. So the first acquire at a node is a script too. That takes no
-//! additional round trip, and where scripts are rejected nothing was set. See
+//! A lease that cannot be released must not be acquired. So the first acquire at a node is a script
+//! too. That takes no additional round trip, and where scripts are rejected nothing was set. See
 //! [`SyntaxFallback`](super::SyntaxFallback).
 //!
-//! One command is never sent to an unknown server. `SET key token IFEQ token PX ttl` makes Redis 8.6.2 and 8.6.3
-//! corrupt their memory and crash, within seconds where keys come and go. It is sent only after `DELIFEQ` was accepted
-//! on the same connection: that is Valkey 9.0 or later, which does it right. `DELEX` does no harm, and is just tried.
+//! One command is never sent to an unknown server. `SET key token IFEQ token PX ttl` makes Redis
+//! 8.6.2 and 8.6.3 corrupt their memory and crash, within seconds where keys come and go. It is
+//! sent only after `DELIFEQ` was accepted on the same connection: that is Valkey 9.0 or later,
+//! which does it right. `DELEX` does no harm, and is just tried.
 
 use redlock_core::{ErrorClass, Fault, Reply};
 
 use super::rejection::{Rejection, begins};
 use crate::request::description::{Description, SET, Syntax};
 
+/// A set of syntaxes, with one bit for each.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SyntaxSet(u8);
+
+impl SyntaxSet {
+    pub(super) const EMPTY: Self = Self(0);
+
+    #[inline]
+    pub(super) const fn contains(self, syntax: Syntax) -> bool {
+        self.0 & syntax as u8 != 0
+    }
+
+    #[inline]
+    pub(super) const fn insert(&mut self, syntax: Syntax) {
+        self.0 |= syntax as u8;
+    }
+
+    #[inline]
+    const fn remove(&mut self, syntax: Syntax) {
+        self.0 &= !(syntax as u8);
+    }
+}
+
+/// How promising a syntax is. The least is tried first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum SyntaxRank {
+    CachedScript,
+    Accepted,
+    Unknown,
+    Rejected,
+}
+
 /// What is known of the server of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Capabilities {
-    /// Sets of syntaxes, with one bit for each.
-    accepted: u8,
-    rejected: u8,
+    accepted: SyntaxSet,
+    rejected: SyntaxSet,
     /// The connection may lead to several servers, of which only some have a script.
     several_servers: bool,
     /// The scripts that the server has, or will have when it reads the next command.
@@ -53,8 +87,8 @@ impl Capabilities {
         }
     }
 
-    /// Does the same for the successor of a connection that has not broken. Its server probably still has the scripts of a
-    /// queue, whose texts would take a whole timeout on a narrow link.
+    /// Does the same for the successor of a connection that has not broken. Its server probably
+    /// still has the scripts of a queue, whose texts would take a whole timeout on a narrow link.
     pub(crate) fn for_replacement(&self) -> Self {
         let scripts = self
             .scripts
@@ -68,29 +102,35 @@ impl Capabilities {
         }
     }
 
-    /// Notes that the text of a script is written, so that the commands behind it can use its digest.
+    /// Notes that the text of a script is written, so that the commands behind it can use its
+    /// digest.
     pub(super) fn expect_script(&mut self, description: &'static Description) {
-        if !self.has_script(description)
-            && (!self.several_servers || description.script.len() > LONG_SCRIPT)
-        {
+        let uses_digest = !self.several_servers || description.script.len() > LONG_SCRIPT;
+        if uses_digest && !self.has_script(description) {
             self.scripts.push(description);
         }
     }
 
     /// Returns the most promising syntax that is not in `tried`.
-    pub(crate) fn best(&self, description: &'static Description, tried: u8) -> Option<Syntax> {
+    pub(crate) fn best(
+        &self,
+        description: &'static Description,
+        tried: SyntaxSet,
+    ) -> Option<Syntax> {
         let rank = |syntax: &Syntax| match *syntax {
-            syntax if self.rejected & syntax as u8 != 0 => 3,
-            Syntax::EvalSha if self.has_script(description) => 0,
-            syntax if self.accepts(syntax) => 1,
-            _ => 2,
+            syntax if self.rejected.contains(syntax) => SyntaxRank::Rejected,
+            Syntax::EvalSha if self.has_script(description) => SyntaxRank::CachedScript,
+            syntax if self.accepts(syntax) => SyntaxRank::Accepted,
+            _ => SyntaxRank::Unknown,
         };
-        description
-            .syntaxes
-            .iter()
-            .copied()
-            .filter(|syntax| *syntax as u8 & tried == 0)
-            .min_by_key(rank)
+
+        let all = description.syntaxes.iter().copied();
+        all.filter(|it| !tried.contains(*it)).min_by_key(rank)
+    }
+
+    /// Returns the syntax in which a command is sent first.
+    pub(crate) fn first_choice(&self, description: &'static Description) -> Option<Syntax> {
+        self.best(description, SyntaxSet::EMPTY)
     }
 
     pub(crate) fn has_script(&self, description: &'static Description) -> bool {
@@ -99,20 +139,18 @@ impl Capabilities {
 
     /// Whether the server has accepted any syntax that releases a lease.
     pub(crate) const fn can_release(&self) -> bool {
-        self.accepted
-            & !(Syntax::SetNx as u8
-                | Syntax::SetIfEq as u8
-                | Syntax::Get as u8
-                | Syntax::Pttl as u8)
-            != 0
+        let takes_scripts = self.accepts(Syntax::Eval) || self.accepts(Syntax::EvalSha);
+        takes_scripts || self.accepts(Syntax::DelIfEq) || self.accepts(Syntax::DelEx)
     }
 
-    /// Whether the server has `DELIFEQ`, so that [`Syntax::SetIfEq`] may be sent; `None` if that is not known.
+    /// Whether the server has `DELIFEQ`, so that [`Syntax::SetIfEq`] may be sent; `None` if that is
+    /// not known.
     pub(crate) const fn has_delifeq(&self) -> Option<bool> {
         self.delifeq
     }
 
-    /// Learns from the reply to `DELIFEQ` without arguments, which is sent only to find out whether the command exists.
+    /// Learns from the reply to `DELIFEQ` without arguments, which is sent only to find out whether
+    /// the command exists.
     pub(crate) fn learn_from_probe(&mut self, reply: &Result<Reply, Fault>) {
         if let Ok(Reply::Error(error)) = reply
             && error.code() == "ERR"
@@ -125,7 +163,8 @@ impl Capabilities {
         }
     }
 
-    /// Learns from the reply to a command in this syntax. `rejection` is what [`Rejection::of`] makes of the reply.
+    /// Learns from the reply to a command in this syntax. `rejection` is what [`Rejection::of`]
+    /// makes of the reply.
     pub(crate) fn learn(
         &mut self,
         description: &'static Description,
@@ -133,73 +172,90 @@ impl Capabilities {
         reply: &Result<Reply, Fault>,
         rejection: Option<Rejection>,
     ) {
-        if syntax == Syntax::Eval
-            && description.is_of_queue()
-            && matches!(reply, Ok(Reply::Error(_)))
-        {
-            // The server may have refused the command before it has stored the text.
-            self.scripts.retain(|script| *script != description);
-        }
-        match (reply, rejection) {
-            (Err(fault), _) => {
-                // The connection may lead to another server from here on.
-                *self = self.for_next_connection();
-                // Some proxies close the connection at a command that they do not know.
-                if matches!(fault, Fault::Unknown(_))
-                    && *description != SET
-                    && !self.accepts(syntax)
-                {
-                    self.reject(syntax);
-                }
-            }
-            (Ok(Reply::Error(error)), _)
-                if ErrorClass::of(error.code()) == ErrorClass::NoScript =>
-            {
+        let reply = match reply {
+            Ok(reply) => reply,
+            Err(fault) => return self.learn_from_fault(description, syntax, fault),
+        };
+
+        if let Reply::Error(error) = reply {
+            if ErrorClass::of(error.code()) == ErrorClass::NoScript {
                 self.scripts.clear();
+                return;
             }
-            // An error with an unknown meaning says little about a syntax that has worked before.
-            (Ok(_), Some(Rejection::Unclear)) if self.accepts(syntax) => {}
-            (Ok(_), Some(rejection)) => {
-                self.reject(syntax);
-                if syntax == Syntax::Eval && !self.accepts(Syntax::EvalSha) {
-                    // A server that takes no scripts takes none by their digests.
-                    self.reject(Syntax::EvalSha);
-                }
-                if syntax == Syntax::DelIfEq && rejection == Rejection::Unknown {
-                    self.delifeq = Some(false);
-                }
+
+            // A queue's script counts as stored as soon as it is written. But the server may have
+            // refused the command before it has stored the text.
+            if syntax == Syntax::Eval && description.is_of_queue() {
+                self.scripts.retain(|script| *script != description);
             }
+        }
+
+        match (rejection, reply) {
+            (Some(rejection), _) => self.learn_from_rejection(syntax, rejection),
             // An error about the state of the server says nothing about the syntax.
-            (Ok(Reply::Error(_)), None) => {}
-            (Ok(_), None) => self.accept(description, syntax),
+            (None, Reply::Error(_)) => {}
+            (None, _) => self.accept(description, syntax),
         }
     }
 
+    /// Learns from a command that has got no reply.
+    fn learn_from_fault(&mut self, description: &Description, syntax: Syntax, fault: &Fault) {
+        // The connection may lead to another server from here on.
+        *self = self.for_next_connection();
+
+        // Some proxies close the connection at a command that they do not know.
+        let may_have_arrived = matches!(fault, Fault::Unknown(_));
+        let is_unproven = *description != SET && !self.accepts(syntax);
+        if may_have_arrived && is_unproven {
+            self.reject(syntax);
+        }
+    }
+
+    /// Notes that a syntax is rejected, and what follows for others.
+    fn learn_from_rejection(&mut self, syntax: Syntax, rejection: Rejection) {
+        // An error with an unknown meaning says little about a syntax that has worked before.
+        if rejection == Rejection::Unclear && self.accepts(syntax) {
+            return;
+        }
+        self.reject(syntax);
+
+        // A server that takes no scripts takes none by their digests.
+        if syntax == Syntax::Eval && !self.accepts(Syntax::EvalSha) {
+            self.reject(Syntax::EvalSha);
+        }
+        if syntax == Syntax::DelIfEq && rejection == Rejection::Unknown {
+            self.delifeq = Some(false);
+        }
+    }
+
+    /// Notes that a syntax has worked, and what follows for others.
     fn accept(&mut self, description: &'static Description, syntax: Syntax) {
         if syntax == Syntax::Eval {
-            if self.rejected & syntax as u8 != 0 {
+            if self.rejected.contains(Syntax::Eval) {
                 // The server takes scripts after all.
-                self.rejected &= !(Syntax::EvalSha as u8);
+                self.rejected.remove(Syntax::EvalSha);
             }
             self.expect_script(description);
         } else if syntax == Syntax::DelIfEq {
             self.delifeq = Some(true);
         }
-        self.accepted |= syntax as u8;
-        self.rejected &= !(syntax as u8);
+
+        self.accepted.insert(syntax);
+        self.rejected.remove(syntax);
     }
 
     const fn reject(&mut self, syntax: Syntax) {
-        self.rejected |= syntax as u8;
-        self.accepted &= !(syntax as u8);
+        self.rejected.insert(syntax);
+        self.accepted.remove(syntax);
     }
 
     const fn accepts(&self, syntax: Syntax) -> bool {
-        self.accepted & syntax as u8 != 0
+        self.accepted.contains(syntax)
     }
 }
 
-/// A script with more bytes goes by its digest also to several servers, at the price of a round trip for each server.
+/// A script with more bytes goes by its digest also to several servers, at the price of a round
+/// trip for each server.
 const LONG_SCRIPT: usize = 1_024;
 
 #[cfg(test)]

@@ -1,4 +1,9 @@
 //! Sends one command in another syntax while the server rejects it.
+//!
+//! A lease that cannot be released must not be acquired. So until the server has accepted a syntax
+//! that releases, a plain acquire ([`SET`]) is a *first acquire*, and is sent as a script. If that
+//! is rejected, a *check* sends the delete of its token in other syntaxes. If one works, `SET NX`
+//! follows.
 
 use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Reply, ServerError};
 
@@ -7,21 +12,29 @@ use super::info::{monitored, sentinel_cause};
 use super::packed::PackedPipeline;
 use super::rejection::{Rejection, is_about_key};
 use super::reply;
-use super::syntax::Capabilities;
+use super::syntax::{Capabilities, SyntaxSet};
 use crate::request::description::{DELETE, SET, Syntax};
 use crate::request::{Request, Role, script_fault};
 
-/// Chooses what to send for one command: its most promising syntax, and the others as long as the server rejects them.
-/// It knows no connection: the caller sends [`pack`](Self::pack) and passes the reply to [`on_reply`](Self::on_reply).
+/// Chooses what to send for one command: its most promising syntax, and the others as long as the
+/// server rejects them. It knows no connection: the caller sends [`pack`](Self::pack) and passes
+/// the reply to [`on_reply`](Self::on_reply).
 #[derive(Debug)]
 pub(crate) struct SyntaxFallback {
     step: FallbackStep,
     /// The syntaxes that were sent, or must not be.
-    tried: u8,
+    tried: SyntaxSet,
     /// It was sent by its digest behind the text of another request. That is tried once.
     has_followed_text: bool,
     /// The rejection so far that says most, with its reply.
-    rejected: Option<Box<(Rejection, Reply)>>,
+    rejected: Option<Box<Rejected>>,
+}
+
+/// A reply that rejects a syntax.
+#[derive(Debug)]
+struct Rejected {
+    rejection: Rejection,
+    reply: Reply,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +43,8 @@ enum FallbackStep {
     Send(Syntax),
     /// Ask whether the server has `DELIFEQ`, and so survives [`Syntax::SetIfEq`].
     Probe,
-    /// Before an acquire, send the delete of its token in this syntax: it shows whether the lease could be released.
+    /// Before an acquire, send the delete of its token in this syntax: it shows whether the lease
+    /// could be released.
     Check(Syntax),
     /// Ask for the role of a server that takes no syntax.
     Role,
@@ -46,16 +60,18 @@ pub(crate) enum Next {
 }
 
 impl SyntaxFallback {
+    /// Begins with the most promising syntax, or with the script if the request is a first acquire.
     #[inline]
     pub(crate) fn new(capabilities: &Capabilities, request: &Request) -> Self {
         let mut fallback = Self {
             step: FallbackStep::Send(Syntax::Eval),
-            tried: 0,
+            tried: SyntaxSet::EMPTY,
             has_followed_text: false,
             rejected: None,
         };
+
         if *request.description != SET {
-            fallback.next(capabilities, request);
+            fallback.advance(capabilities, request);
         } else if capabilities.can_release() {
             fallback.step = FallbackStep::Send(Syntax::SetNx);
         }
@@ -64,19 +80,25 @@ impl SyntaxFallback {
 
     /// Lets the calls of a queue's script share one text. Call it before the request is packed.
     ///
-    /// A server executes the commands of a connection in order, so a digest may follow the text before that has a reply.
-    /// Otherwise each call of a burst would carry the text, on a new connection and after `NOSCRIPT`.
+    /// A server executes the commands of a connection in order, so a digest may follow the text
+    /// before that has a reply. Otherwise each call of a burst would carry the text, on a new
+    /// connection and after `NOSCRIPT`.
     #[inline]
     pub(crate) fn share_text(&mut self, capabilities: &mut Capabilities, request: &Request) {
         if self.step != FallbackStep::Send(Syntax::Eval) || !request.description.is_of_queue() {
             return;
         }
+
         let was_missing = self
             .rejected
             .as_ref()
-            .is_some_and(|rejected| is_missing_script(&rejected.1));
-        if was_missing && !self.has_followed_text && capabilities.has_script(request.description) {
-            (self.step, self.has_followed_text) = (FallbackStep::Send(Syntax::EvalSha), true);
+            .is_some_and(|rejected| is_missing_script(&rejected.reply));
+        let may_retry_digest = was_missing && !self.has_followed_text;
+
+        // After `NOSCRIPT`, another call may have sent the text again already.
+        if may_retry_digest && capabilities.has_script(request.description) {
+            self.step = FallbackStep::Send(Syntax::EvalSha);
+            self.has_followed_text = true;
         } else {
             capabilities.expect_script(request.description);
         }
@@ -107,8 +129,8 @@ impl SyntaxFallback {
         }
     }
 
-    /// Takes the reply to what was sent last. `may_resend` says whether the request may still be sent behind those
-    /// that have followed it.
+    /// Takes the reply to what was sent last. `may_resend` says whether the request may still be
+    /// sent behind those that have followed it.
     #[inline]
     pub(crate) fn on_reply(
         &mut self,
@@ -117,61 +139,110 @@ impl SyntaxFallback {
         may_resend: impl FnOnce() -> bool,
         reply: Result<Reply, Fault>,
     ) -> Next {
-        let syntax = match self.step {
+        match self.step {
             FallbackStep::Send(syntax @ Syntax::Eval) | FallbackStep::Check(syntax)
                 if *request.description == SET =>
             {
-                return self.on_first_acquire(capabilities, request, syntax, may_resend, reply);
+                self.on_first_acquire(capabilities, request, syntax, may_resend, reply)
             }
-            FallbackStep::Send(syntax) | FallbackStep::Check(syntax) => syntax,
-            FallbackStep::Role => {
-                return match reply.ok().filter(|role| monitored(role).is_some()) {
-                    Some(role) => Next::Done(Err(Fault::NotExecuted(sentinel_cause(&role)))),
-                    None => self.give_up(request, NOT_EXECUTED),
-                };
+            FallbackStep::Send(syntax) | FallbackStep::Check(syntax) => {
+                self.on_command_reply(capabilities, request, syntax, may_resend, reply)
             }
-            // If the probe has no reply, its fault is the result. With the rejection of an earlier syntax instead, a
-            // release would not be sent again.
-            FallbackStep::Probe if reply.is_err() => return Next::Done(reply),
-            FallbackStep::Probe => {
-                capabilities.learn_from_probe(&reply);
-                if capabilities.has_delifeq() != Some(true) {
-                    self.tried |= Syntax::SetIfEq as u8;
-                }
-                return self.next_or_rejected(capabilities, request, NOT_EXECUTED);
-            }
-        };
-        let mut reply = if syntax == Syntax::SetIfEq {
-            reply.map(reply::of_set_if_equal)
-        } else {
-            reply
-        };
+            FallbackStep::Probe => self.on_probe_reply(capabilities, request, reply),
+            FallbackStep::Role => self.on_role_reply(request, reply),
+        }
+    }
+
+    /// Takes the reply to the request itself. If it rejects the syntax, goes on to the next one.
+    #[inline]
+    fn on_command_reply(
+        &mut self,
+        capabilities: &mut Capabilities,
+        request: &Request,
+        syntax: Syntax,
+        may_resend: impl FnOnce() -> bool,
+        mut reply: Result<Reply, Fault>,
+    ) -> Next {
+        if syntax == Syntax::SetIfEq {
+            reply = reply.map(reply::of_set_if_equal);
+        }
+
         let rejection = Rejection::of(request.role, &reply);
         capabilities.learn(request.description, syntax, &reply, rejection);
         hide_token(&mut reply, request);
-        let (rejection, reply) = match (rejection.filter(|_| may_resend()), reply) {
-            (Some(rejection), Ok(reply)) => (rejection, reply),
-            (_, reply) => return Next::Done(reply),
+
+        let Some(rejection) = rejection else {
+            return Next::Done(reply);
         };
-        let fault = fault_of(rejection, &reply);
-        let is_missing_script = is_missing_script(&reply);
-        self.tried |= syntax as u8;
-        if self
+        if !may_resend() {
+            return Next::Done(reply);
+        }
+        match reply {
+            Ok(reply) => {
+                self.on_rejected(capabilities, request, syntax, Rejected { rejection, reply })
+            }
+            Err(fault) => Next::Done(Err(fault)),
+        }
+    }
+
+    /// Notes the rejection of a syntax, and chooses the next one.
+    fn on_rejected(
+        &mut self,
+        capabilities: &Capabilities,
+        request: &Request,
+        syntax: Syntax,
+        rejected: Rejected,
+    ) -> Next {
+        let fault = rejected.fault();
+        let needs_text = syntax == Syntax::EvalSha && is_missing_script(&rejected.reply);
+        self.tried.insert(syntax);
+
+        let says_more = self
             .rejected
             .as_ref()
-            .is_none_or(|known| known.0 < rejection)
-        {
-            self.rejected = Some(Box::new((rejection, reply)));
+            .is_none_or(|known| known.rejection < rejected.rejection);
+        if says_more {
+            self.rejected = Some(Box::new(rejected));
         }
-        if is_missing_script && syntax == Syntax::EvalSha && self.tried & Syntax::Eval as u8 == 0 {
+
+        if needs_text && !self.tried.contains(Syntax::Eval) {
             self.step = FallbackStep::Send(Syntax::Eval);
             return Next::Again(fault);
         }
         self.next_or_rejected(capabilities, request, fault)
     }
 
-    /// Does the same for the first acquire at a node, which is sent as a script. Where scripts are rejected, a plain
-    /// `SET` follows if the server has another way to release the lease.
+    /// Takes the reply to [`FallbackStep::Probe`], and chooses the next syntax.
+    fn on_probe_reply(
+        &mut self,
+        capabilities: &mut Capabilities,
+        request: &Request,
+        reply: Result<Reply, Fault>,
+    ) -> Next {
+        // If the probe has no reply, its fault is the result. With the rejection of an earlier
+        // syntax instead, a release would not be sent again.
+        if reply.is_err() {
+            return Next::Done(reply);
+        }
+
+        capabilities.learn_from_probe(&reply);
+        if capabilities.has_delifeq() != Some(true) {
+            self.tried.insert(Syntax::SetIfEq);
+        }
+        self.next_or_rejected(capabilities, request, NOT_EXECUTED)
+    }
+
+    /// Takes the reply to `ROLE`, which shows whether the server is a sentinel.
+    fn on_role_reply(&mut self, request: &Request, reply: Result<Reply, Fault>) -> Next {
+        match reply {
+            Ok(role) if monitored(&role).is_some() => {
+                Next::Done(Err(Fault::NotExecuted(sentinel_cause(&role))))
+            }
+            _ => self.give_up(request, NOT_EXECUTED),
+        }
+    }
+
+    /// Takes the reply to the script of a first acquire, or to one of its checks.
     fn on_first_acquire(
         &mut self,
         capabilities: &mut Capabilities,
@@ -181,81 +252,82 @@ impl SyntaxFallback {
         mut reply: Result<Reply, Fault>,
     ) -> Next {
         let is_check = self.step == FallbackStep::Check(syntax);
-        let rejection = match &reply {
-            Ok(Reply::Error(error))
-                if ErrorClass::of(error.code()) == ErrorClass::Forbidden
-                    && is_about_key(error.message()) =>
-            {
-                None
-            }
-            // After an unknown error the key may be set. Another try is safe all the same, because the check that comes
-            // first deletes the key.
-            Ok(Reply::Error(_)) => Rejection::of(Role::Release, &reply),
-            _ => None,
-        };
-        capabilities.learn(
-            if is_check { &DELETE } else { &SET },
-            syntax,
-            &reply,
-            rejection,
-        );
+        let sent = if is_check { &DELETE } else { &SET };
+        let rejection = first_acquire_rejection(&reply);
+        capabilities.learn(sent, syntax, &reply, rejection);
         hide_token(&mut reply, request);
-        let (Some(rejection), Ok(rejected)) = (rejection, &reply) else {
-            if is_check && matches!(reply, Ok(Reply::Int(_))) {
+
+        match (rejection, reply) {
+            (Some(rejection), Ok(reply)) => {
+                // An unclear error of the acquire's script does not rule out the delete's script.
+                if is_check || rejection != Rejection::Unclear {
+                    self.tried.insert(syntax);
+                }
+                self.next_check(
+                    capabilities,
+                    request,
+                    may_resend,
+                    Rejected { rejection, reply },
+                )
+            }
+            // The check has worked, so the lease could be released.
+            (None, Ok(Reply::Int(_))) if is_check => {
                 self.step = FallbackStep::Send(Syntax::SetNx);
-                let too_late = Fault::NotExecuted(Cause::new(CauseKind::Timeout));
-                return if may_resend() {
+                if may_resend() {
                     Next::Again(NOT_EXECUTED)
                 } else {
-                    Next::Done(Err(too_late))
-                };
+                    Next::Done(Err(Fault::NotExecuted(Cause::new(CauseKind::Timeout))))
+                }
             }
-            return Next::Done(reply);
-        };
-        if is_check || rejection != Rejection::Unclear {
-            self.tried |= syntax as u8;
+            (_, reply) => Next::Done(reply),
         }
-        // The first rejection, that of the script, is kept: it helps the user more than "unknown command" for a later
-        // syntax.
-        let first = self
-            .rejected
-            .get_or_insert_with(|| Box::new((rejection, rejected.clone())));
-        if let Some(syntax) = capabilities
-            .best(&DELETE, self.tried)
-            .filter(|_| may_resend())
+    }
+
+    /// Goes on to a check in the next syntax of a delete, or gives up if there is none.
+    fn next_check(
+        &mut self,
+        capabilities: &Capabilities,
+        request: &Request,
+        may_resend: impl FnOnce() -> bool,
+        rejected: Rejected,
+    ) -> Next {
+        // The first rejection, that of the script, is kept: it helps the user more than "unknown
+        // command" for a later syntax.
+        let first = self.rejected.get_or_insert_with(|| Box::new(rejected));
+
+        if let Some(syntax) = capabilities.best(&DELETE, self.tried)
+            && may_resend()
         {
             self.step = FallbackStep::Check(syntax);
-            return Next::Again(fault_of(first.0, &first.1));
+            return Next::Again(first.fault());
         }
         self.give_up(request, NOT_EXECUTED)
     }
 
-    /// Returns why the server takes no syntax. One that knows no `EVAL` is first asked whether it is a sentinel.
+    /// Returns why the server takes no syntax. One that knows no `EVAL` is first asked whether it
+    /// is a sentinel.
     fn give_up(&mut self, request: &Request, fault: Fault) -> Next {
-        let Some((rejection, reply)) = self.rejected.as_deref() else {
+        let Some(rejected) = self.rejected.as_deref() else {
             return Next::Done(Err(fault));
         };
-        match (rejection, reply) {
-            (Rejection::Unknown, Reply::Error(error))
-                if self.step != FallbackStep::Role
-                    && matches!(request.role, Role::Acquire | Role::Other)
-                    && error.message().contains("EVAL")
-                    && error.code() == "ERR" =>
-            {
-                self.step = FallbackStep::Role;
-                Next::Again(fault)
-            }
-            (Rejection::Unknown | Rejection::Forbidden, Reply::Error(error))
-                if *request.description == SET =>
-            {
+
+        // An extension or a release follows an acquire, which a sentinel would have failed.
+        let may_be_first = matches!(request.role, Role::Acquire | Role::Other);
+        let may_be_sentinel = may_be_first && rejected.is_unknown_eval();
+        if may_be_sentinel && self.step != FallbackStep::Role {
+            self.step = FallbackStep::Role;
+            return Next::Again(fault);
+        }
+
+        let lacks_scripts = *request.description == SET && rejected.rejection != Rejection::Unclear;
+        match &rejected.reply {
+            Reply::Error(error) if lacks_scripts => {
                 let detail = format!("{} {}", error.code(), error.message());
-                Next::Done(Err(Fault::NotExecuted(Cause::with_detail(
-                    CauseKind::NoScripts,
-                    detail,
-                ))))
+                let cause = Cause::with_detail(CauseKind::NoScripts, detail);
+                Next::Done(Err(Fault::NotExecuted(cause)))
             }
-            // An unknown error is shown as it is.
-            (_, reply) => Next::Done(Ok(reply.clone())),
+            // Any other rejection is shown as it is.
+            reply => Next::Done(Ok(reply.clone())),
         }
     }
 
@@ -266,21 +338,25 @@ impl SyntaxFallback {
         request: &Request,
         fault: Fault,
     ) -> Next {
-        if self.next(capabilities, request) {
+        if self.advance(capabilities, request) {
             return Next::Again(fault);
         }
+
         // The rejection of a plain `SET` says nothing about scripts.
         if *request.description == SET {
-            return Next::Done(self.rejected.take().map(|rejected| rejected.1).ok_or(fault));
+            return match self.rejected.take() {
+                Some(rejected) => Next::Done(Ok(rejected.reply)),
+                None => Next::Done(Err(fault)),
+            };
         }
         self.give_up(request, fault)
     }
 
     /// Goes on to the next syntax. Returns false if there is none.
-    fn next(&mut self, capabilities: &Capabilities, request: &Request) -> bool {
+    fn advance(&mut self, capabilities: &Capabilities, request: &Request) -> bool {
         if capabilities.has_delifeq() == Some(false) {
             // On a server without `DELIFEQ`, `SET ... IFEQ` can cause a crash: see `syntax.rs`.
-            self.tried |= Syntax::SetIfEq as u8;
+            self.tried.insert(Syntax::SetIfEq);
         }
         self.step = match capabilities.best(request.description, self.tried) {
             Some(Syntax::SetIfEq) if capabilities.has_delifeq().is_none() => FallbackStep::Probe,
@@ -291,6 +367,27 @@ impl SyntaxFallback {
     }
 }
 
+impl Rejected {
+    /// Returns the fault that says whether the command may have been executed.
+    fn fault(&self) -> Fault {
+        match (self.rejection, &self.reply) {
+            (Rejection::Unknown | Rejection::Forbidden, _) => NOT_EXECUTED,
+            (Rejection::Unclear, Reply::Error(error)) => script_fault(error.clone()),
+            (Rejection::Unclear, _) => Fault::Unknown(Cause::new(CauseKind::UnexpectedReply)),
+        }
+    }
+
+    /// Returns whether the server does not know `EVAL` or `EVALSHA`.
+    fn is_unknown_eval(&self) -> bool {
+        match (self.rejection, &self.reply) {
+            (Rejection::Unknown, Reply::Error(error)) => {
+                error.code() == "ERR" && error.message().contains("EVAL")
+            }
+            _ => false,
+        }
+    }
+}
+
 /// The fault of a command that the server has answered without a change.
 pub(crate) const NOT_EXECUTED: Fault = Fault::NotExecuted(Cause::new(CauseKind::Rejected));
 
@@ -298,12 +395,21 @@ fn is_missing_script(reply: &Reply) -> bool {
     matches!(reply, Reply::Error(error) if ErrorClass::of(error.code()) == ErrorClass::NoScript)
 }
 
-fn fault_of(rejection: Rejection, reply: &Reply) -> Fault {
-    match (rejection, reply) {
-        (Rejection::Unknown | Rejection::Forbidden, _) => NOT_EXECUTED,
-        (Rejection::Unclear, Reply::Error(error)) => script_fault(error.clone()),
-        (Rejection::Unclear, _) => Fault::Unknown(Cause::new(CauseKind::UnexpectedReply)),
+/// Returns whether, and how, the reply to a first acquire or to its check rejects the syntax.
+fn first_acquire_rejection(reply: &Result<Reply, Fault>) -> Option<Rejection> {
+    let Ok(Reply::Error(error)) = reply else {
+        return None;
+    };
+
+    // Without permission for the key, no other syntax would work.
+    let is_forbidden = ErrorClass::of(error.code()) == ErrorClass::Forbidden;
+    if is_forbidden && is_about_key(error.message()) {
+        return None;
     }
+
+    // After an unknown error the key may be set. Another try is as safe as that of a release,
+    // because the check that comes first deletes the key.
+    Rejection::of(Role::Release, reply)
 }
 
 /// Removes the message of an error that repeats the token, because errors are logged.

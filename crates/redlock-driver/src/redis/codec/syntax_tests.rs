@@ -15,10 +15,10 @@ fn lost() -> Result<Reply, Fault> {
 
 /// The order in which the syntaxes would be tried.
 fn order(capabilities: &Capabilities, request: &Request) -> Vec<Syntax> {
-    let mut tried = 0;
+    let mut tried = SyntaxSet::EMPTY;
     let next = || {
         let syntax = capabilities.best(request.description, tried)?;
-        tried |= syntax as u8;
+        tried.insert(syntax);
         Some(syntax)
     };
     std::iter::from_fn(next).collect()
@@ -118,7 +118,8 @@ fn user_may_have_only_one_of_the_rights_to_scripts() {
     assert_eq!(order(&capabilities, &request)[0], EvalSha);
 }
 
-/// Some proxies close the connection at a command that they do not know. But connections break for other reasons too.
+/// Some proxies close the connection at a command that they do not know. But connections break for
+/// other reasons too.
 #[test]
 fn broken_connection_counts_against_a_syntax_that_was_never_accepted() {
     let request = delete(1, 0);

@@ -60,7 +60,7 @@ pub(super) fn pack<S>(
 fn is_worth_joining<S>(batch: &[Entry<S>], capabilities: &Capabilities) -> bool {
     let mut deletes = batch.iter().filter(|entry| is_joinable_delete(entry));
     let has_enough = deletes.nth(MIN_JOINED - 1).is_some();
-    has_enough && capabilities.best(&DELETE, 0) == Some(Syntax::EvalSha)
+    has_enough && capabilities.first_choice(&DELETE) == Some(Syntax::EvalSha)
 }
 
 #[inline]
