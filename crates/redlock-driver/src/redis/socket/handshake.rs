@@ -23,9 +23,10 @@ use crate::runtime::{Runtime, fork, timeout};
 
 /// Does the handshake for `client` on `stream`, and returns the connection.
 ///
-/// The `redis` crate does the handshake: it knows about users, databases and protocols. It has the stream only for
-/// that time. If the client sets none of these, nothing is sent, because some proxies close a connection at `HELLO` or
-/// `CLIENT`. A server that accepts connections but does not reply is then noticed at the first command.
+/// The `redis` crate does the handshake: it knows about users, databases and protocols. It has the
+/// stream only for that time. If the client sets none of these, nothing is sent, because some
+/// proxies close a connection at `HELLO` or `CLIENT`. A server that accepts connections but does
+/// not reply is then noticed at the first command.
 ///
 /// # Errors
 /// The error of the server or the stream.
@@ -39,18 +40,25 @@ where
     R: AsyncRead + Send + Unpin + 'static,
     W: AsyncWrite + Send + Unpin + 'static,
 {
-    let lent = Lent(Arc::new(Mutex::new(Some(stream))), Arc::default());
+    let lent = Lent {
+        stream: Arc::new(Mutex::new(Some(stream))),
+        is_at_max_clients: Arc::default(),
+    };
     let settings = without_names(client.get_connection_info().redis_settings());
-    // Dropping the `redis` crate's connection also drops its clones of the stream.
     let opened =
         MultiplexedConnection::new_with_config(&settings, lent.clone(), dial_settings()).await;
-    drop(opened.map_err(|error| lent.max_clients_error().unwrap_or(error))?);
+
+    match opened {
+        // Dropping the `redis` crate's connection also drops its clones of the stream.
+        Ok(connection) => drop(connection),
+        Err(error) => return Err(lent.max_clients_error().unwrap_or(error)),
+    }
     let (source, sink) = split(lent.take_back()?);
     Ok(StreamConnection::new(source, sink))
 }
 
-/// Does the handshake for a connection that passes the server's push messages to `pushes`, and starts its task. For
-/// the adapters of this workspace, and not part of the API.
+/// Does the handshake for a connection that passes the server's push messages to `pushes`, and
+/// starts its task. For the adapters of this workspace, and not part of the API.
 ///
 /// # Errors
 /// The error of the server or the stream.
@@ -69,9 +77,9 @@ pub async fn listen(
     Ok(connection)
 }
 
-/// Returns the first stream that one of several attempts opens. The next attempt starts when the one before has
-/// failed, or has taken 100 ms. So an address that drops packets causes only a short delay. And if a name has several
-/// servers, all clients connect to the same one if they can.
+/// Returns the first stream that one of several attempts opens. The next attempt starts when the
+/// one before has failed, or has taken 100 ms. So an address that drops packets causes only a short
+/// delay. And if a name has several servers, all clients connect to the same one if they can.
 ///
 /// # Errors
 /// The error of the attempt that failed last, if all fail.
@@ -83,32 +91,36 @@ pub async fn happy_eyeballs<S>(
     let mut running = FuturesUnordered::new();
     let mut error = None;
     let no_address = || io::Error::new(io::ErrorKind::NotFound, "the host has no address");
+
     loop {
         running.extend(attempts.next());
+
         let ended = if attempts.peek().is_some() {
-            timeout::timeout_at(
-                runtime,
-                runtime.now().saturating_add(ATTEMPT_DELAY),
-                running.next(),
-            )
-            .await
+            let next_start = runtime.now().saturating_add(ATTEMPT_DELAY);
+            match timeout::timeout_at(runtime, next_start, running.next()).await {
+                Some(ended) => ended,
+                None => continue,
+            }
         } else {
-            Some(running.next().await)
+            running.next().await
         };
+
         match ended {
-            Some(Some(Ok(stream))) => return Ok(stream),
-            // A machine without IPv6 fails so at `::1`, which says nothing about the server at `127.0.0.1`.
-            Some(Some(Err(failed))) if failed.kind() == io::ErrorKind::AddrNotAvailable => {
+            Some(Ok(stream)) => return Ok(stream),
+            // A machine without IPv6 fails so at `::1`, which says nothing about the server at
+            // `127.0.0.1`.
+            Some(Err(failed)) if failed.kind() == io::ErrorKind::AddrNotAvailable => {
                 error.get_or_insert(failed);
             }
-            Some(Some(Err(failed))) => error = Some(failed),
-            Some(None) => return Err(error.unwrap_or_else(no_address)),
-            None => {}
+            Some(Err(failed)) => error = Some(failed),
+            // No attempt is running, and none is left.
+            None => return Err(error.unwrap_or_else(no_address)),
         }
     }
 }
 
-/// How long after the start of one attempt the next one starts (RFC 8305: "Connection Attempt Delay").
+/// How long after the start of one attempt the next one starts (RFC 8305: "Connection Attempt
+/// Delay").
 const ATTEMPT_DELAY: Duration = Duration::from_millis(100);
 
 /// Applies a client's TCP settings to a socket.
@@ -131,33 +143,39 @@ where
     Ok(())
 }
 
-/// A stream that the `redis` crate uses during the handshake, and that is then taken back. The flag is set if the server is
-/// at its `maxclients`.
-struct Lent<S>(Arc<Mutex<Option<S>>>, Arc<AtomicBool>);
+/// A stream that the `redis` crate uses during the handshake, and that is then taken back.
+struct Lent<S> {
+    stream: Arc<Mutex<Option<S>>>,
+    /// The server has said that it is at its `maxclients`.
+    is_at_max_clients: Arc<AtomicBool>,
+}
 
 impl<S> Clone for Lent<S> {
     fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0), Arc::clone(&self.1))
+        Self {
+            stream: Arc::clone(&self.stream),
+            is_at_max_clients: Arc::clone(&self.is_at_max_clients),
+        }
     }
 }
 
 impl<S: Unpin> Lent<S> {
     fn take_back(&self) -> io::Result<S> {
-        let mut stream = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stream = self.stream.lock().unwrap_or_else(PoisonError::into_inner);
         stream.take().ok_or_else(not_connected)
     }
 
     /// The `redis` crate reports each error that follows `AUTH` as a wrong password.
     fn max_clients_error(&self) -> Option<RedisError> {
         let error = || io::Error::other(format!("ERR {MAX_CLIENTS} reached")).into();
-        self.1.load(Ordering::Relaxed).then(error)
+        self.is_at_max_clients.load(Ordering::Relaxed).then(error)
     }
 
     fn with<T>(
         &self,
         poll: impl FnOnce(Pin<&mut S>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
-        match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *self.stream.lock().unwrap_or_else(PoisonError::into_inner) {
             Some(stream) => poll(Pin::new(stream)),
             None => Poll::Ready(Err(not_connected())),
         }
@@ -175,11 +193,13 @@ impl<S: AsyncRead + Unpin> AsyncRead for Lent<S> {
         room: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let read = self.with(|stream| stream.poll_read(cx, room));
-        let error = room.filled().strip_prefix(b"-ERR ");
-        self.1.fetch_or(
-            error.is_some_and(|text| text.starts_with(MAX_CLIENTS.as_bytes())),
-            Ordering::Relaxed,
-        );
+
+        // The `redis` crate would hide this error: see `max_clients_error`.
+        if let Some(error) = room.filled().strip_prefix(b"-ERR ")
+            && error.starts_with(MAX_CLIENTS.as_bytes())
+        {
+            self.is_at_max_clients.store(true, Ordering::Relaxed);
+        }
         read
     }
 }

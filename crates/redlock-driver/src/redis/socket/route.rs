@@ -10,11 +10,12 @@ use redlock_core::ConnectStep;
 use super::traits::PushSender;
 use crate::runtime::on_thread;
 
-/// Asks the system for the addresses of a host, and goes on while it is not polled. For the crates of this workspace, and not
-/// part of the API.
+/// Asks the system for the addresses of a host, and goes on while it is not polled. For the crates
+/// of this workspace, and not part of the API.
 pub type LookUp = BoxFuture<'static, io::Result<Vec<SocketAddr>>>;
 
-/// Asks the resolver of the system for the addresses of a host. For the adapters of this workspace, and not part of the API.
+/// Asks the resolver of the system for the addresses of a host. For the adapters of this workspace,
+/// and not part of the API.
 #[must_use]
 pub fn system_look_up(host: &str, port: u16) -> LookUp {
     let address = (host.to_owned(), port);
@@ -26,7 +27,8 @@ pub fn system_look_up(host: &str, port: u16) -> LookUp {
     })
 }
 
-/// The way to a server whose host has been looked up. For the adapters of this workspace, and not part of the API.
+/// The way to a server whose host has been looked up. For the adapters of this workspace, and not
+/// part of the API.
 #[derive(Clone)]
 pub struct Route {
     /// The addresses of the server.

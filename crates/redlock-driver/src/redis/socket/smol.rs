@@ -1,7 +1,8 @@
-//! Timers and connections for runtimes of the smol family: async-std, smol, or an executor of your own.
+//! Timers and connections for runtimes of the smol family: async-std, smol, or an executor of your
+//! own.
 //!
-//! These runtimes differ only in how they spawn a task. The reactor (`async-io`) has its own thread, so the
-//! futures work on any executor.
+//! These runtimes differ only in how they spawn a task. The reactor (`async-io`) has its own
+//! thread, so the futures work on any executor.
 
 use std::future::Future;
 
@@ -39,9 +40,9 @@ pub fn sleep_until<R: Runtime>(
 
 /// Opens a connection to the server of `client`.
 ///
-/// We open the stream ourselves, so that the `redis` crate does not have to detect the runtime. If another
-/// part of the program enables its tokio support, it would prefer tokio, and panic here. The exception is
-/// TLS: only the `redis` crate can open such a connection.
+/// We open the stream ourselves, so that the `redis` crate does not have to detect the runtime. If
+/// another part of the program enables its tokio support, it would prefer tokio, and panic here.
+/// The exception is TLS: only the `redis` crate can open such a connection.
 pub fn connect<R: Runtime>(
     runtime: &R,
     client: &Client,
@@ -49,8 +50,8 @@ pub fn connect<R: Runtime>(
     connect_with_source(runtime, client, |stream| stream)
 }
 
-/// Does the same, and reads replies from what `source` makes of the stream. For `redlock-blocking`, and not part of the
-/// API.
+/// Does the same, and reads replies from what `source` makes of the stream. For `redlock-blocking`,
+/// and not part of the API.
 #[doc(hidden)]
 pub fn connect_with_source<R: Runtime, S: AsyncRead + Send + Unpin + 'static>(
     runtime: &R,
@@ -60,8 +61,8 @@ pub fn connect_with_source<R: Runtime, S: AsyncRead + Send + Unpin + 'static>(
     open(runtime.clone(), client.clone(), None, source)
 }
 
-/// Opens a connection that passes the server's push messages to `pushes`. Its driver runs as a task of
-/// `runtime`.
+/// Opens a connection that passes the server's push messages to `pushes`. Its driver runs as a task
+/// of `runtime`.
 pub fn connect_listening<R: Runtime>(
     runtime: &R,
     client: &Client,
@@ -80,7 +81,8 @@ pub fn connect_via(
     host: &str,
     pushes: Option<PushSender>,
 ) -> impl Future<Output = RedisResult<Option<AdapterConnection>>> + Send + 'static + use<> {
-    let (client, host) = (client.clone(), host.to_owned());
+    let client = client.clone();
+    let host = host.to_owned();
     async move {
         let (ConnectionAddr::Tcp(_, port) | ConnectionAddr::TcpTls { port, .. }) =
             client.get_connection_info().addr()
@@ -92,8 +94,8 @@ pub fn connect_via(
     }
 }
 
-/// Opens a connection to an address of `route`, and reads replies from what `source` makes of the stream. For the adapters of
-/// this workspace, and not part of the API.
+/// Opens a connection to an address of `route`, and reads replies from what `source` makes of the
+/// stream. For the adapters of this workspace, and not part of the API.
 #[doc(hidden)]
 pub async fn connect_route<S: AsyncRead + Send + Unpin + 'static>(
     runtime: impl Runtime,
@@ -103,23 +105,17 @@ pub async fn connect_route<S: AsyncRead + Send + Unpin + 'static>(
 ) -> RedisResult<AdapterConnection> {
     let info = client.get_connection_info();
     if matches!(info.addr(), ConnectionAddr::TcpTls { .. }) {
+        // Only the `redis` crate can open a TLS connection.
         return Ok(dial_route(&client, &route).await?.into());
     }
-    let stream = happy_eyeballs(
-        &runtime,
-        route.addresses.clone().into_iter().map(TcpStream::connect),
-    )
-    .await?;
+
+    let attempts = route.addresses.clone().into_iter().map(TcpStream::connect);
+    let stream = happy_eyeballs(&runtime, attempts).await?;
     set_tcp_options(&stream, info.tcp_settings())?;
+
     route.reach(ConnectStep::Login);
-    log_in(
-        &runtime,
-        &client,
-        Either::Left(stream),
-        route.pushes,
-        source,
-    )
-    .await
+    let stream = Either::Left(stream);
+    log_in(&runtime, &client, stream, route.pushes, source).await
 }
 
 #[cfg(unix)]
@@ -127,6 +123,7 @@ type Stream = Either<TcpStream, UnixStream>;
 #[cfg(not(unix))]
 type Stream = Either<TcpStream, TcpStream>;
 
+/// Opens a connection to any kind of address. A host is resolved by the system.
 async fn open<S: AsyncRead + Send + Unpin + 'static>(
     runtime: impl Runtime,
     client: Client,
@@ -140,24 +137,22 @@ async fn open<S: AsyncRead + Send + Unpin + 'static>(
         }
         #[cfg(unix)]
         ConnectionAddr::Unix(path) => {
-            log_in(
-                &runtime,
-                &client,
-                Either::Right(UnixStream::connect(path).await?),
-                pushes,
-                source,
-            )
-            .await
+            let stream = Either::Right(UnixStream::connect(path).await?);
+            log_in(&runtime, &client, stream, pushes, source).await
         }
+        // The `redis` crate opens or refuses the kinds that are unknown here.
         _ => {
-            let config = pushes
-                .into_iter()
-                .fold(dial_settings(), |it, pushes| it.set_push_sender(pushes));
+            let mut config = dial_settings();
+            if let Some(pushes) = pushes {
+                config = config.set_push_sender(pushes);
+            }
             Ok(dial(&client, &config).await?.into())
         }
     }
 }
 
+/// Does the handshake on an open stream. With `pushes`, the `redis` crate keeps the stream, because
+/// only it passes on push messages.
 async fn log_in<S: AsyncRead + Send + Unpin + 'static>(
     runtime: &impl Runtime,
     client: &Client,
@@ -165,11 +160,14 @@ async fn log_in<S: AsyncRead + Send + Unpin + 'static>(
     pushes: Option<PushSender>,
     source: fn(Stream) -> S,
 ) -> RedisResult<AdapterConnection> {
-    let halves = |stream: Compat<Stream>| (source(stream.get_ref().clone()).compat(), stream);
-    Ok(match pushes {
-        Some(pushes) => listen(runtime, client, stream.compat(), pushes)
-            .await?
-            .into(),
-        None => handshake(client, stream.compat(), halves).await?.into(),
-    })
+    if let Some(pushes) = pushes {
+        let connection = listen(runtime, client, stream.compat(), pushes).await?;
+        return Ok(connection.into());
+    }
+
+    let split = |writer: Compat<Stream>| {
+        let reader = source(writer.get_ref().clone()).compat();
+        (reader, writer)
+    };
+    Ok(handshake(client, stream.compat(), split).await?.into())
 }

@@ -27,7 +27,7 @@ struct Partial {
 /// How far the parser has read a reply.
 #[derive(Default)]
 struct ParserProgress {
-    /// How much of [`MOST_WORK`] the reply has used up.
+    /// How much of [`MAX_WORK`] the reply has used up.
     work: usize,
     /// How many bytes of the current piece are left.
     left: usize,
@@ -45,7 +45,8 @@ impl ReplyDecoder {
         }
     }
 
-    /// The free part of the buffer. It is never empty after [`next`](Self::next) has returned `None`.
+    /// The free part of the buffer. It is never empty after [`next`](Self::next) has returned
+    /// `None`.
     pub(super) fn room(&mut self) -> &mut [u8] {
         self.bytes.copy_within(self.begin..self.end, 0);
         self.end -= self.begin;
@@ -74,6 +75,7 @@ impl ReplyDecoder {
             }
         }
 
+        // The parser continues a reply that it has begun, or begins the next one.
         let Partial {
             mut parser,
             progress,
@@ -85,14 +87,11 @@ impl ReplyDecoder {
             needs_more: false,
         };
         let reply = parser.parse_value(&mut pieces);
-        let Pieces {
-            rest: left,
-            progress,
-            needs_more,
-            ..
-        } = pieces;
-        self.begin = self.end - left.len();
-        if needs_more {
+        self.begin = self.end - pieces.rest.len();
+
+        // The parser's error then means only that the rest of the reply has not arrived.
+        if pieces.needs_more {
+            let progress = pieces.progress;
             self.partial = Some(Partial { parser, progress });
             return Ok(None);
         }
@@ -100,11 +99,11 @@ impl ReplyDecoder {
     }
 }
 
-/// Passes the parser one piece at a time: a line, and the bulk string that it announces. Every reply ends with a piece,
-/// so the parser never reads bytes of the next reply, which it would keep.
+/// Passes the parser one piece at a time: a line, and the bulk string that it announces. Every
+/// reply ends with a piece, so the parser never reads bytes of the next reply, which it would keep.
 ///
-/// Avoids beginning with a single byte: if no reply begins with that byte, the parser skips it and takes the following
-/// bytes for the reply.
+/// Avoids beginning with a single byte: if no reply begins with that byte, the parser skips it and
+/// takes the following bytes for the reply.
 struct Pieces<'a> {
     rest: &'a [u8],
     /// The size of the buffer that `rest` is a part of.
@@ -116,30 +115,46 @@ struct Pieces<'a> {
 impl Pieces<'_> {
     /// Begins the next piece, if its line has arrived.
     fn begin_piece(&mut self) {
-        let ParserProgress {
-            work,
-            left,
-            mid_line,
-        } = &mut self.progress;
-        let least = usize::from(!*mid_line);
-        let line = match self.rest.iter().skip(least).position(|&byte| byte == b'\n') {
-            Some(before) => &self.rest[..=least + before],
-            // The buffer is full and the line has not ended. Two bytes stay, so that its end is seen as a whole.
-            None if self.rest.len() == self.room => &self.rest[..self.room - 2],
-            None => return,
+        let Some(line) = self.next_line() else {
+            return;
         };
-        let string = if *mid_line {
-            None
+
+        // Only the beginning of a line can announce a string.
+        let string_length = if self.progress.mid_line {
+            0
         } else {
-            announced_length(line)
+            announced_length(line).unwrap_or(0)
         };
-        *left = line.len().saturating_add(string.unwrap_or(0));
-        *mid_line = !line.ends_with(b"\r\n");
-        *work += WORK_FOR_A_PIECE;
+
+        self.progress = ParserProgress {
+            work: self.progress.work + WORK_FOR_A_PIECE,
+            left: line.len().saturating_add(string_length),
+            mid_line: !line.ends_with(b"\r\n"),
+        };
+    }
+
+    /// Returns the bytes up to the next line feed, or most of the buffer if that is full without
+    /// one.
+    fn next_line(&self) -> Option<&[u8]> {
+        // A line must not begin with a piece of a single byte: see `Pieces`.
+        let skipped = usize::from(!self.progress.mid_line);
+        let line_feed = self
+            .rest
+            .iter()
+            .skip(skipped)
+            .position(|&byte| byte == b'\n');
+
+        match line_feed {
+            Some(index) => Some(&self.rest[..=skipped + index]),
+            // Two bytes stay, so that the end of the line is seen as a whole.
+            None if self.rest.len() == self.room => Some(&self.rest[..self.room - 2]),
+            None => None,
+        }
     }
 }
 
-/// Returns the length of the string that follows this line, with its line end. Such a string may have any bytes.
+/// Returns the length of the string that follows this line, with its line end. Such a string may
+/// have any bytes.
 fn announced_length(line: &[u8]) -> Option<usize> {
     let [b'$' | b'=' | b'!', digits @ .., b'\r', b'\n'] = line else {
         return None;
@@ -153,13 +168,15 @@ fn announced_length(line: &[u8]) -> Option<usize> {
 }
 
 impl Read for Pieces<'_> {
+    /// Copies what has arrived of the current piece. Fails with `WouldBlock` if that is nothing.
     fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
-        if self.progress.work > MOST_WORK {
+        if self.progress.work > MAX_WORK {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 "the reply is too long",
             ));
         }
+
         if self.progress.left == 0 {
             self.begin_piece();
         }
@@ -169,6 +186,7 @@ impl Read for Pieces<'_> {
             self.needs_more = true;
             return Err(io::ErrorKind::WouldBlock.into());
         }
+
         let (bytes, rest) = self.rest.split_at(arrived.min(room.len()));
         room[..bytes.len()].copy_from_slice(bytes);
         self.rest = rest;
@@ -178,9 +196,9 @@ impl Read for Pieces<'_> {
     }
 }
 
-/// The most work that one reply may take, in bytes. Replies to leases and queues are far shorter. A longer reply
-/// would fill the memory, and hold up all replies behind it.
-const MOST_WORK: usize = 4 * 1024 * 1024;
+/// The most work that one reply may take, in bytes. Replies to leases and queues are far shorter. A
+/// longer reply would fill the memory, and hold up all replies behind it.
+const MAX_WORK: usize = 4 * 1024 * 1024;
 
 /// What a piece counts besides its bytes: the parser has some work with each.
 const WORK_FOR_A_PIECE: usize = 256;
@@ -334,9 +352,9 @@ mod tests {
     fn endless_reply_is_an_error() {
         // One endless line, one endless string, and an endless number of short lines.
         for (begin, more, most) in [
-            ("+", "x", 2 * MOST_WORK),
-            ("$999999999\r\n", "\n", 2 * MOST_WORK),
-            ("*999999999\r\n", ":1\r\n", MOST_WORK / 32),
+            ("+", "x", 2 * MAX_WORK),
+            ("$999999999\r\n", "\n", 2 * MAX_WORK),
+            ("*999999999\r\n", ":1\r\n", MAX_WORK / 32),
         ] {
             let bytes = [begin, &more.repeat(most / more.len())].concat();
             let end = read(bytes.as_bytes(), ROOM).unwrap_err();

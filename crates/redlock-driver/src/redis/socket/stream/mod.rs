@@ -1,7 +1,8 @@
 //! Sends commands over a stream and reads the replies, without the `redis` crate's client.
 //!
-//! On a connection of that client, each command passes a channel to a task, and each reply another one back. Only TLS
-//! and push messages need that. If all connections are such, 64 callers on one node get 27 % fewer leases.
+//! On a connection of that client, each command passes a channel to a task, and each reply another
+//! one back. Only TLS and push messages need that. If all connections are such, 64 callers on one
+//! node get 27 % fewer leases.
 
 mod decoder;
 mod fast_path;
@@ -22,7 +23,7 @@ use redis::{RedisResult, Value};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use self::decoder::ReplyDecoder;
-use self::requests::StreamRequests;
+use self::requests::{StreamRequests, Taken};
 use super::traits::Connection;
 use crate::redis::codec::PackedPipeline;
 use crate::runtime::fork::ProcessLocal;
@@ -30,13 +31,15 @@ use crate::runtime::lock;
 
 /// A connection to one server over a stream on which the handshake is done.
 ///
-/// It has no task. A caller writes its commands itself, on its own thread. Callers that wait for replies take turns
-/// reading: one of them reads and wakes the others. In a forked child, all calls fail.
+/// It has no task. A caller writes its commands itself, on its own thread. Callers that wait for
+/// replies take turns reading: one of them reads and wakes the others. In a forked child, all calls
+/// fail.
 #[derive(Clone)]
 pub struct StreamConnection(Arc<ProcessLocal<SharedStream>>);
 
 impl StreamConnection {
-    /// Makes a connection from the two halves of a stream. The sink must send bytes without being flushed.
+    /// Makes a connection from the two halves of a stream. The sink must send bytes without being
+    /// flushed.
     pub fn new(
         source: impl AsyncRead + Send + Unpin + 'static,
         sink: impl AsyncWrite + Send + Unpin + 'static,
@@ -85,7 +88,8 @@ struct SharedStream {
     /// There are bytes that the sink has not accepted yet.
     write_blocked: AtomicBool,
     reading: Mutex<Reading>,
-    /// The number of reads so far. When more bytes arrive, the source wakes only the task that read last.
+    /// The number of reads so far. When more bytes arrive, the source wakes only the task that read
+    /// last.
     read_count: AtomicU64,
     requests: Mutex<StreamRequests>,
 }
@@ -100,36 +104,57 @@ struct Reading {
     replies: ReplyDecoder,
 }
 
+/// When a read stops.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReadUntil {
+    /// When the source has no more bytes. It wakes the current task for the next ones.
+    Pending,
+    /// Also as soon as no caller waits for a reply.
+    AllAnswered,
+}
+
 impl SharedStream {
     /// Writes a request and returns its number. After an error, nothing was written.
     fn request(&self, commands: &PackedPipeline, cx: &mut Context<'_>) -> RedisResult<u64> {
-        let mut read_number = None;
+        // Nothing is read while the connection is idle. If it has closed, fail before writing.
+        let mut own_read = None;
         if !lock(&self.requests).has_unanswered() {
-            // Nothing was read while the connection was idle. If it has closed, fail before writing.
-            read_number = Some(self.read(cx, true));
+            own_read = Some(self.read(cx, ReadUntil::Pending));
             self.wake();
         }
-        let writing = lock(&self.writing);
+
         // The write lock keeps requests in the order in which they are written.
-        let (number, only) = lock(&self.requests).add(commands.len(), cx.waker())?;
+        let writing = lock(&self.writing);
+        let added = lock(&self.requests).add(commands.len(), cx.waker())?;
         self.write(writing, commands.as_bytes(), cx);
-        if only && read_number != Some(self.read_count.load(Ordering::Relaxed)) {
-            // Another task has read in between, and stopped before this request was added.
-            self.read(cx, false);
+
+        // The source wakes only the task that has read last. If that is another one, which waits
+        // for no reply, this task takes over.
+        if added.is_only_waiter {
+            let has_read_last = own_read == Some(self.read_count.load(Ordering::Relaxed));
+            if !has_read_last {
+                self.read(cx, ReadUntil::AllAnswered);
+            }
         }
+
         // This may wake the current task, if its reply has already arrived.
         self.wake();
-        Ok(number)
+        Ok(added.number)
     }
 
-    /// Writes as much as the sink accepts, and keeps the rest. Call [`wake`](Self::wake) afterwards.
+    /// Writes as much as the sink accepts, and keeps the rest. Call [`wake`](Self::wake)
+    /// afterwards.
     fn write(&self, mut writing: MutexGuard<'_, Writing>, more: &[u8], cx: &mut Context<'_>) {
         let Writing { sink, unwritten } = &mut *writing;
-        let behind = !unwritten.is_empty();
-        if behind {
+
+        // Bytes that are left from an earlier write go first. Without any, `more` needs no copy.
+        let has_backlog = !unwritten.is_empty();
+        let bytes = if has_backlog {
             unwritten.extend_from_slice(more);
-        }
-        let bytes = if behind { &unwritten[..] } else { more };
+            &unwritten[..]
+        } else {
+            more
+        };
         let mut written = 0;
         let mut broken = None;
         while written < bytes.len() && broken.is_none() {
@@ -140,7 +165,8 @@ impl SharedStream {
                 Poll::Ready(Err(error)) => broken = Some(error),
             }
         }
-        if behind {
+
+        if has_backlog {
             unwritten.drain(..written);
         } else {
             unwritten.extend_from_slice(more.get(written..).unwrap_or_default());
@@ -148,49 +174,60 @@ impl SharedStream {
         self.write_blocked
             .store(!unwritten.is_empty(), Ordering::Relaxed);
         drop(writing);
+
         if let Some(error) = broken {
             lock(&self.requests).end(error.into());
         }
     }
 
-    /// Reads the replies that have arrived, and returns the number of this read. Call [`wake`](Self::wake) afterwards.
-    /// While a caller waits for a reply, or if `watch` is set, the current task is woken when more bytes arrive.
-    fn read(&self, cx: &mut Context<'_>, watch: bool) -> u64 {
+    /// Reads the replies that have arrived, and returns the number of this read. Call
+    /// [`wake`](Self::wake) afterwards.
+    fn read(&self, cx: &mut Context<'_>, until: ReadUntil) -> u64 {
         let mut reading = lock(&self.reading);
-        // Counted before the requests are checked, so that a task that adds one later notices this read.
+        // Counted before the requests are checked, so that a task that adds one later notices this
+        // read.
         let read_number = self.read_count.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut left = MOST_READS;
-        let ended = loop {
-            if left == 0 {
-                // Yield, so that a server that sends without end does not block other tasks.
-                cx.waker().wake_by_ref();
-                break None;
-            }
-            left -= 1;
-            let Reading { source, replies } = &mut *reading;
-            let mut room = ReadBuf::new(replies.room());
-            let count = match Pin::new(source).poll_read(cx, &mut room) {
-                Poll::Pending => break None,
-                Poll::Ready(result) => result.map(|()| room.filled().len()),
-            };
-            match count {
-                Ok(0) => break Some(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-                Ok(count) => replies.add(count),
-                Err(error) => break Some(error.into()),
-            }
-            let mut requests = lock(&self.requests);
-            match requests.dispatch_replies(replies) {
-                Ok(()) if watch || requests.has_unanswered() => {}
-                Ok(()) => break None,
-                Err(error) => break Some(error),
-            }
-        };
-        if let Some(error) = ended {
+
+        if let Err(error) = self.read_replies(&mut reading, cx, until) {
             // Still under the read lock: no other task may read on after this error.
             lock(&self.requests).end(error);
         }
         drop(reading);
         read_number
+    }
+
+    /// Reads from the source, and assigns the replies to their requests. An error ends the
+    /// connection.
+    #[inline]
+    fn read_replies(
+        &self,
+        reading: &mut Reading,
+        cx: &mut Context<'_>,
+        until: ReadUntil,
+    ) -> RedisResult<()> {
+        for _ in 0..MAX_READS {
+            let mut room = ReadBuf::new(reading.replies.room());
+            match Pin::new(&mut reading.source).poll_read(cx, &mut room) {
+                Poll::Pending => return Ok(()),
+                Poll::Ready(result) => result?,
+            }
+
+            let count = room.filled().len();
+            if count == 0 {
+                return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+            }
+            reading.replies.add(count);
+
+            let mut requests = lock(&self.requests);
+            requests.dispatch_replies(&mut reading.replies)?;
+            if until == ReadUntil::AllAnswered && !requests.has_unanswered() {
+                return Ok(());
+            }
+        }
+
+        // Yield, so that a server that sends without end does not block other tasks.
+        cx.waker().wake_by_ref();
+        Ok(())
     }
 
     /// Wakes the callers that have their result. No lock is held while a waker runs.
@@ -229,11 +266,14 @@ impl StreamCall {
 impl Future for StreamCall {
     type Output = RedisResult<Vec<Value>>;
 
+    /// Writes the commands at the first poll. Each later one takes the replies, or reads for all
+    /// callers.
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let Self { stream, step } = &mut *self;
         let stream = stream.get().ok_or_else(|| {
             io::Error::other("the connection belongs to the parent of this process")
         })?;
+
         let number = match std::mem::replace(step, CallStep::Done) {
             CallStep::Send(commands) if commands.is_empty() => return Poll::Ready(Ok(Vec::new())),
             CallStep::Send(commands) => {
@@ -243,19 +283,26 @@ impl Future for StreamCall {
             CallStep::Wait(number) => number,
             CallStep::Done => return Poll::Pending,
         };
+
         if stream.write_blocked.load(Ordering::Relaxed) {
             stream.write(lock(&stream.writing), &[], cx);
         }
-        let take = |cx: &mut Context<'_>| lock(&stream.requests).take(number, cx.waker());
-        let taken = take(cx).or_else(|_| {
-            stream.read(cx, false);
-            take(cx)
-        });
+
+        // Another caller may have read the replies already.
+        let mut taken = lock(&stream.requests).take(number, cx.waker());
+        if matches!(taken, Taken::Pending { .. }) {
+            stream.read(cx, ReadUntil::AllAnswered);
+            // Two statements, because the first result must be dropped outside of the lock.
+            let again = lock(&stream.requests).take(number, cx.waker());
+            taken = again;
+        }
         stream.wake();
-        let Ok(replies) = taken else {
+
+        let Taken::Ready(replies) = taken else {
             *step = CallStep::Wait(number);
             return Poll::Pending;
         };
+
         // This task stops reading, so another one that waits must continue.
         let next = lock(&stream.requests)
             .next_reader()
@@ -270,9 +317,14 @@ impl Future for StreamCall {
 
 impl Drop for StreamCall {
     fn drop(&mut self) {
-        let (&CallStep::Wait(number), Some(stream)) = (&self.step, self.stream.get()) else {
+        let CallStep::Wait(number) = self.step else {
             return;
         };
+        let Some(stream) = self.stream.get() else {
+            return;
+        };
+
+        // This task may have been the one that reads, so the next one that waits is woken.
         let next = {
             let mut requests = lock(&stream.requests);
             requests.cancel(number);
@@ -285,4 +337,4 @@ impl Drop for StreamCall {
 }
 
 /// The most reads from the source before other tasks get to run.
-const MOST_READS: usize = 16;
+const MAX_READS: usize = 16;

@@ -8,8 +8,8 @@ use redis::{RedisError, RedisResult, Value};
 use super::decoder::ReplyDecoder;
 use crate::redis::codec::{MAX_CLIENTS, unexpected_message};
 
-/// The requests on a connection, of one or more commands each. A request stays until its caller takes the replies or
-/// is dropped.
+/// The requests on a connection, of one or more commands each. A request stays until its caller
+/// takes the replies or is dropped.
 #[derive(Default)]
 pub(super) struct StreamRequests {
     all: VecDeque<StreamRequest>,
@@ -32,22 +32,47 @@ struct StreamRequest {
     wanted: bool,
 }
 
+/// A request that was added.
+pub(super) struct Added {
+    pub(super) number: u64,
+    /// No other caller waits for a reply, so none reads for this one.
+    pub(super) is_only_waiter: bool,
+}
+
+/// The result of [`StreamRequests::take`].
+pub(super) enum Taken {
+    /// The replies, or the error that ended the connection.
+    Ready(RedisResult<Vec<Value>>),
+    Pending {
+        /// The previous waker. Drop it outside of the lock: its task may be dropped with it.
+        _replaced: Option<Waker>,
+    },
+}
+
+impl Taken {
+    const PENDING: Self = Self::Pending { _replaced: None };
+}
+
 impl StreamRequests {
-    /// Adds a request. Returns its number, and whether no other caller waits for a reply.
-    pub(super) fn add(&mut self, commands: usize, waker: &Waker) -> RedisResult<(u64, bool)> {
+    /// Adds a request of this many commands. Fails if the connection has ended.
+    pub(super) fn add(&mut self, commands: usize, waker: &Waker) -> RedisResult<Added> {
         if let Some(error) = &self.ended {
             return Err(error.clone());
         }
+
         let number = self.first + self.all.len() as u64;
-        let (values, waker) = (Vec::with_capacity(commands), Some(waker.clone()));
         self.all.push_back(StreamRequest {
             left: commands,
-            values,
-            waker,
+            values: Vec::with_capacity(commands),
+            waker: Some(waker.clone()),
             wanted: true,
         });
         self.open += 1;
-        Ok((number, self.open == 1))
+
+        Ok(Added {
+            number,
+            is_only_waiter: self.open == 1,
+        })
     }
 
     /// Whether a caller waits for a reply that has not arrived.
@@ -61,65 +86,72 @@ impl StreamRequests {
             // The next bytes may be in the middle of a reply.
             return Err(error.clone());
         }
+
         while let Some(value) = replies.next()? {
             if matches!(value, Value::Push { .. }) {
                 continue;
             }
-            // This error is no reply: the server sends it at once, and closes the connection.
-            let is_refusal = matches!(&value, Value::ServerError(error)
-                if error.details().is_some_and(|text| text.starts_with(MAX_CLIENTS)));
-            let Some(request) = self.all.get_mut(self.answered).filter(|_| !is_refusal) else {
+            if is_max_clients_error(&value) {
+                return Err(unexpected_message(&value).into());
+            }
+            let Some(request) = self.all.get_mut(self.answered) else {
                 return Err(unexpected_message(&value).into());
             };
+
             if request.wanted {
                 request.values.push(value);
             }
             request.left -= 1;
+
             if request.left == 0 {
                 self.answered += 1;
-                self.open -= usize::from(request.wanted);
+                if request.wanted {
+                    self.open -= 1;
+                }
             }
         }
+
         self.remove_finished();
         Ok(())
     }
 
-    /// Takes the replies to a request, or the error that ended the connection. If there is neither, stores `waker` and
-    /// returns the previous one as `Err`. Drop that outside the lock: its task may be dropped with it.
-    pub(super) fn take(
-        &mut self,
-        number: u64,
-        waker: &Waker,
-    ) -> Result<RedisResult<Vec<Value>>, Option<Waker>> {
-        let at = self.index(number).ok_or(None)?;
-        let request = self.all.get_mut(at).ok_or(None)?;
+    /// Takes the replies to a request, or the error that ended the connection. If there is neither,
+    /// stores `waker`.
+    pub(super) fn take(&mut self, number: u64, waker: &Waker) -> Taken {
+        let Some(at) = self.index(number) else {
+            return Taken::PENDING;
+        };
+        let Some(request) = self.all.get_mut(at) else {
+            return Taken::PENDING;
+        };
+
         if at < self.answered {
             let values = std::mem::take(&mut request.values);
             request.wanted = false;
             self.remove_finished();
-            return Ok(Ok(values));
+            return Taken::Ready(Ok(values));
         }
         if let Some(error) = &self.ended {
-            return Ok(Err(error.clone()));
+            return Taken::Ready(Err(error.clone()));
         }
-        if request
-            .waker
-            .as_ref()
-            .is_some_and(|known| known.will_wake(waker))
-        {
-            return Err(None);
+
+        match &request.waker {
+            Some(known) if known.will_wake(waker) => Taken::PENDING,
+            _ => Taken::Pending {
+                _replaced: request.waker.replace(waker.clone()),
+            },
         }
-        Err(request.waker.replace(waker.clone()))
     }
 
     /// Notes that the caller of this request was dropped. Its replies will be discarded.
     pub(super) fn cancel(&mut self, number: u64) {
         let Some(at) = self.index(number) else { return };
-        if let Some(request) = self.all.get_mut(at)
-            && std::mem::replace(&mut request.wanted, false)
-            && at >= self.answered
-        {
-            self.open -= 1;
+        if let Some(request) = self.all.get_mut(at) {
+            let was_waiting = request.wanted && at >= self.answered;
+            request.wanted = false;
+            if was_waiting {
+                self.open -= 1;
+            }
         }
         self.remove_finished();
     }
@@ -163,4 +195,16 @@ impl StreamRequests {
             self.answered -= 1;
         }
     }
+}
+
+/// Returns whether this is the error of a server at its `maxclients`. That is no reply: the server
+/// sends it at once, and closes the connection.
+#[inline]
+fn is_max_clients_error(value: &Value) -> bool {
+    let Value::ServerError(error) = value else {
+        return false;
+    };
+    error
+        .details()
+        .is_some_and(|text| text.starts_with(MAX_CLIENTS))
 }
