@@ -1,4 +1,5 @@
-//! The server that a node connects to: one with a known address, the primary that sentinels name, or a shard.
+//! The server that a node connects to: one with a known address, the primary that sentinels name,
+//! or a shard.
 
 use std::sync::Arc;
 
@@ -26,8 +27,8 @@ pub(crate) enum Endpoint {
 }
 
 impl Endpoint {
-    /// Opens one connection. The caller must stop the attempt at its deadline. With `pushes`, the connection is in RESP3,
-    /// and passes on the server's push messages.
+    /// Opens one connection. The caller must stop the attempt at its deadline. With `pushes`, the
+    /// connection is in RESP3, and passes on the server's push messages.
     pub(crate) async fn connect<R: Connect>(
         &self,
         runtime: &R,
@@ -47,15 +48,17 @@ impl Endpoint {
         }
     }
 
-    /// Names the server that gets the requests for `key`, if the address of the node has only led to it.
+    /// Names the server that gets the requests for `key`, if the address of the node has only led
+    /// to it.
     pub(crate) fn found_server(&self, key: Option<&str>) -> Option<(Party, Arc<str>)> {
         match self {
             Self::Server(_) => None,
             Self::Sentinel(sentinels) => Some((Party::Primary, sentinels.last_named()?)),
-            Self::Cluster(members, _) => Some((
-                Party::Shard,
-                Arc::clone(members.map().owner(hash_slot(key?.as_bytes()))?),
-            )),
+            Self::Cluster(members, _) => {
+                let slot = hash_slot(key?.as_bytes());
+                let primary = members.map().owner(slot).cloned()?;
+                Some((Party::Shard, primary))
+            }
         }
     }
 
@@ -64,7 +67,8 @@ impl Endpoint {
         is_tls(self.settings().client())
     }
 
-    /// Returns the first server that the address names, and whether it is reached with TLS. `None` for a Unix socket.
+    /// Returns the first server that the address names, and whether it is reached with TLS. `None`
+    /// for a Unix socket.
     pub(crate) fn first_named(&self) -> Option<((String, u16), bool)> {
         let server = match self {
             Self::Server(server) => Server::clone(server),
@@ -76,7 +80,8 @@ impl Endpoint {
             .map(|(host, port)| ((host.to_owned(), port), is_tls(server.client())))
     }
 
-    /// Keeps the steps of a dial for a query that has ended or was dropped, for [`take_steps`](Self::take_steps).
+    /// Keeps the steps of a dial for a query that has ended or was dropped, for
+    /// [`take_steps`](Self::take_steps).
     pub(crate) fn note_steps(&self, steps: Steps, is_connected: bool) {
         *lock(&self.settings().last_query) = Some((steps, is_connected));
     }

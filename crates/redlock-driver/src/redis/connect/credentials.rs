@@ -20,9 +20,9 @@ use crate::runtime::{Runtime, lock, timeout};
 
 /// Makes a provider of credentials from a function, which is called for each new connection.
 ///
-/// Pass it to [`Address::set_credentials_provider`](crate::Address::set_credentials_provider), or to the `redis`
-/// crate's builder of cluster clients. An empty user name means the one in the address, or else the server's
-/// default user.
+/// Pass it to [`Address::set_credentials_provider`](crate::Address::set_credentials_provider), or
+/// to the `redis` crate's builder of cluster clients. An empty user name means the one in the
+/// address, or else the server's default user.
 ///
 /// ```
 /// use redlock_driver::{Address, BasicAuth, credentials_fn};
@@ -80,8 +80,8 @@ impl Login {
         }
     }
 
-    /// Returns the same client with the current credentials. If the provider fails, it has the previous ones, and the
-    /// cause is returned with it.
+    /// Returns the same client with the current credentials. If the provider fails, it has the
+    /// previous ones, and the cause is returned with it.
     pub(super) async fn client(
         &self,
         runtime: &impl Runtime,
@@ -89,20 +89,26 @@ impl Login {
         client: &Client,
     ) -> Result<(Client, Option<Cause>), Cause> {
         let current = without_panic(self.ask(runtime, deadline)).await;
-        let (credentials, failure) = match current {
-            Ok(current) => (lock(&self.last).insert(current).clone(), None),
-            Err(cause) => (
-                lock(&self.last).clone().ok_or_else(|| cause.clone())?,
-                Some(cause),
-            ),
+        let failure = current.as_ref().err().cloned();
+        let credentials = match current {
+            Ok(current) => {
+                *lock(&self.last) = Some(current.clone());
+                current
+            }
+            Err(cause) => lock(&self.last).clone().ok_or(cause)?,
         };
-        let had_failed = mem::replace(&mut *lock(&self.failure), failure.clone()).is_some();
-        if let Some(cause) = failure.as_ref().filter(|_| !had_failed) {
+
+        // Of several failures in a row, only the first is logged.
+        let last_failure = mem::replace(&mut *lock(&self.failure), failure.clone());
+        if let Some(cause) = &failure
+            && last_failure.is_none()
+        {
             warn!(
                 target: log_target::CREDENTIALS, node = %node_name(client), %cause,
                 "using the previous credentials until the new ones are usable"
             );
         }
+
         let info = client.get_connection_info().clone();
         let mut settings = info
             .redis_settings()
@@ -111,6 +117,7 @@ impl Login {
         if !credentials.username().is_empty() {
             settings = settings.set_username(credentials.username());
         }
+
         Client::open(info.set_redis_settings(settings))
             .map(|client| (client, failure))
             .map_err(|error| codec::connect_cause(&error, self.password().as_deref()))
@@ -128,26 +135,32 @@ impl Login {
             .map(|last| last.password().to_owned())
     }
 
+    /// Returns the first credentials that the provider yields.
     async fn ask(&self, runtime: &impl Runtime, deadline: Instant) -> Result<BasicAuth, Cause> {
         let no_credentials = |why: &str| Problem::NoCredentials.cause().and(format!(": {why}"));
         let mut credentials = self.provider.subscribe();
-        match timeout::timeout_at(runtime, deadline, credentials.next()).await {
-            Some(Some(Ok(credentials))) => Ok(credentials),
-            Some(Some(Err(error))) => Err(codec::io_error(&error)
-                .and_then(io_cause)
-                .unwrap_or_else(|| no_credentials(&reason(&error)))),
-            Some(None) => Err(no_credentials("the provider has ended")),
-            None => Err(no_credentials("the provider takes too long")),
-        }
+        let Some(next) = timeout::timeout_at(runtime, deadline, credentials.next()).await else {
+            return Err(no_credentials("the provider takes too long"));
+        };
+        let Some(result) = next else {
+            return Err(no_credentials("the provider has ended"));
+        };
+
+        result.map_err(|error| match codec::io_error(&error).and_then(io_cause) {
+            // A shortage, as of file descriptors, is not the fault of the provider.
+            Some(shortage) => shortage,
+            None => no_credentials(&reason(&error)),
+        })
     }
 }
 
-/// Returns the part of a provider's error that can be shown. Texts that were made at run time are left out, because
-/// they may have a secret.
+/// Returns the part of a provider's error that can be shown. Texts that were made at run time are
+/// left out, because they may have a secret.
 pub(super) fn reason(error: &RedisError) -> String {
     if let Some(code) = error.code() {
         return code.to_owned();
     }
+
     match codec::io_error(error) {
         Some(error) => {
             io_cause(error).map_or_else(|| error.kind().to_string(), |cause| cause.brief())

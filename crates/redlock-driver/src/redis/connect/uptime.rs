@@ -25,6 +25,7 @@ pub(crate) async fn query_uptime(connection: &impl Connection) -> Result<Uptime,
         .call(cmd("INFO").arg("server").to_owned())
         .await
         .and_then(Value::extract_error);
+
     let info = match reply {
         Ok(value) => redis::from_redis_value::<String>(value),
         Err(error) => match error.code() {
@@ -37,6 +38,7 @@ pub(crate) async fn query_uptime(connection: &impl Connection) -> Result<Uptime,
             None => return Err(codec::connect_cause(&error, None)),
         },
     };
+
     Ok(match info.as_deref().map(codec::uptime) {
         Ok(Ok((run_id, uptime))) => Uptime::Known(run_id.to_owned(), uptime),
         // Dragonfly and Kvrocks do not send these fields.

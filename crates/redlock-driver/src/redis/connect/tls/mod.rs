@@ -1,6 +1,8 @@
-//! The certificates of a TLS connection. This file finds the name that the certificate of a server is for.
+//! The certificates of a TLS connection. This file finds the name that the certificate of a server
+//! is for.
 //!
-//! The `redis` crate checks a certificate against one name. So each name takes a handshake of its own.
+//! The `redis` crate checks a certificate against one name. So each name takes a handshake of its
+//! own.
 
 pub(super) mod probe;
 #[cfg(feature = "certificates")]
@@ -24,7 +26,8 @@ use crate::runtime::lock;
 #[derive(Clone, Default)]
 pub(crate) struct OtherNames {
     names: Vec<String>,
-    /// The name that was right the last time, by the address of the server. All servers of a node share it.
+    /// The name that was right the last time, by the address of the server. All servers of a node
+    /// share it.
     accepted: Arc<Mutex<BTreeMap<Arc<str>, String>>>,
 }
 
@@ -36,14 +39,14 @@ impl OtherNames {
         names: impl IntoIterator<Item = &'a str>,
     ) -> Self {
         let mut others: Vec<String> = Vec::new();
-        for name in names
-            .into_iter()
-            .filter(|name| !name.is_empty() && !name.eq_ignore_ascii_case(host))
-        {
-            if !others.iter().any(|other| other.eq_ignore_ascii_case(name)) {
+        for name in names {
+            let is_known = name.eq_ignore_ascii_case(host)
+                || others.iter().any(|other| other.eq_ignore_ascii_case(name));
+            if !name.is_empty() && !is_known {
                 others.push(name.to_owned());
             }
         }
+
         Self {
             names: others,
             accepted: Arc::clone(&self.accepted),
@@ -54,53 +57,65 @@ impl OtherNames {
         &self.names
     }
 
-    /// Connects with the name that was right the last time. If the certificate is for another, it tries the other
-    /// names at the same time.
+    /// Connects with the name that was right the last time. If the certificate is for another, it
+    /// tries the other names at the same time.
     ///
-    /// `attempt` gets a name, or `None` for the host. It returns `None` if the runtime cannot open such a connection.
+    /// `attempt` gets a name, or `None` for the host. It returns `None` if the runtime cannot open
+    /// such a connection.
     pub(crate) async fn connect<'a, C>(
         &'a self,
         address: Arc<str>,
         attempt: impl Fn(Option<&'a str>) -> BoxFuture<'a, RedisResult<Option<C>>>,
     ) -> RedisResult<Option<C>> {
-        let name = |index: Option<usize>| Some(self.names.get(index?)?.as_str());
-        let last = lock(&self.accepted)
-            .get(&address)
-            .and_then(|last| self.names.iter().position(|it| it == last));
-        let mut error = match attempt(name(last)).await {
+        let last = self.last_accepted(&address);
+        let mut error = match attempt(last).await {
             Err(error) if is_for_another_name(&error) => error,
             result => return result,
         };
-        let others = (0..self.names.len())
-            .map(Some)
-            .chain([None])
-            .filter(|index| *index != last);
-        let mut running: FuturesUnordered<_> = others
-            .map(|index| attempt(name(index)).map(move |result| (index, result)))
-            .collect();
-        while let Some((index, result)) = running.next().await {
+
+        let mut running = FuturesUnordered::new();
+        for name in self.names_and_host() {
+            if name != last {
+                running.push(attempt(name).map(move |result| (name, result)));
+            }
+        }
+
+        while let Some((name, result)) = running.next().await {
             match result {
                 Ok(Some(connection)) => {
-                    self.remember(address, name(index));
+                    self.remember(address, name);
                     return Ok(Some(connection));
                 }
-                // Any other error, such as a wrong password, is reported in preference to a wrong name. If all names are
-                // wrong, the error is that for the host.
-                Err(other)
-                    if is_for_another_name(&error)
-                        && (index.is_none() || !is_for_another_name(&other)) =>
-                {
-                    error = other;
+                Ok(None) => {}
+                Err(other) => {
+                    // Any other error, such as a wrong password, is reported in preference to a
+                    // wrong name. If all names are wrong, the error is that for the host.
+                    let says_more = name.is_none() || !is_for_another_name(&other);
+                    if says_more && is_for_another_name(&error) {
+                        error = other;
+                    }
                 }
-                Ok(None) | Err(_) => {}
             }
         }
         Err(error)
     }
 
+    /// Returns each name, and then `None` for the host.
+    fn names_and_host(&self) -> Vec<Option<&str>> {
+        let names = self.names.iter().map(|name| Some(name.as_str()));
+        names.chain([None]).collect()
+    }
+
+    /// Returns the name that was right the last time at this address, if it is still allowed.
+    fn last_accepted(&self, address: &str) -> Option<&str> {
+        let accepted = lock(&self.accepted);
+        let last = accepted.get(address)?;
+        self.names.iter().find(|it| *it == last).map(String::as_str)
+    }
+
     fn remember(&self, address: Arc<str>, name: Option<&str>) {
         let mut accepted = lock(&self.accepted);
-        if accepted.len() >= MOST_SERVERS {
+        if accepted.len() >= MAX_SERVERS {
             accepted.clear();
         }
         match name {
@@ -110,10 +125,11 @@ impl OtherNames {
     }
 }
 
-/// Whether rustls has refused a certificate because of its name. It verifies the CA and the dates first.
+/// Whether rustls has refused a certificate because of its name. It verifies the CA and the dates
+/// first.
 pub(crate) fn is_for_another_name(error: &RedisError) -> bool {
     codec::connect_cause(error, None).problem() == Problem::WrongName
 }
 
 /// For how many servers a name is kept. In Kubernetes, each restart gives a server another address.
-const MOST_SERVERS: usize = 1_024;
+const MAX_SERVERS: usize = 1_024;

@@ -1,6 +1,7 @@
 //! Finds out whether a port speaks TLS, on a connection of its own that carries no password.
 //!
-//! A thread with a socket of the standard library does that, so it works on each runtime, and without a TLS library.
+//! A thread with a socket of the standard library does that, so it works on each runtime, and
+//! without a TLS library.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -26,7 +27,8 @@ pub(crate) async fn speaks_resp(address: (String, u16), limit: Duration) -> bool
     )
 }
 
-/// Sends `bytes`, and returns the beginning of the reply. Connecting and reading each end after `limit`.
+/// Sends `bytes`, and returns the beginning of the reply. Connecting and reading each end after
+/// `limit`.
 async fn first_bytes(
     address: (String, u16),
     bytes: &'static [u8],
@@ -37,12 +39,11 @@ async fn first_bytes(
             .to_socket_addrs()
             .ok()?
             .find_map(|it| TcpStream::connect_timeout(&it, limit).ok())?;
-        let mut reply = [0; 2];
         stream.set_read_timeout(Some(limit)).ok()?;
-        stream
-            .write_all(bytes)
-            .and_then(|()| stream.read_exact(&mut reply))
-            .ok()?;
+        stream.write_all(bytes).ok()?;
+
+        let mut reply = [0; 2];
+        stream.read_exact(&mut reply).ok()?;
         Some(reply)
     };
     let (sender, reply) = oneshot::channel();
@@ -52,7 +53,8 @@ async fn first_bytes(
     reply.await.ok()?
 }
 
-/// A `ClientHello` of TLS 1.2 (RFC 5246, 7.4.1.2) whose only cipher suite is `TLS_NULL_WITH_NULL_NULL`. No server accepts
-/// that, so it replies with an alert and signs nothing.
+/// A `ClientHello` of TLS 1.2 (RFC 5246, 7.4.1.2) whose only cipher suite is
+/// `TLS_NULL_WITH_NULL_NULL`. No server accepts that, so it replies with an alert and signs
+/// nothing.
 const CLIENT_HELLO: &[u8] =
     b"\x16\x03\x01\x00\x2d\x01\x00\x00\x29\x03\x03redlock check: is this port TLS?\x00\x00\x02\x00\x00\x01\x00";

@@ -29,8 +29,8 @@ pub(crate) struct Certificates {
 }
 
 struct Last {
-    /// The last usable certificates. Connections are opened with them while files that are being replaced are incomplete
-    /// or do not match.
+    /// The last usable certificates. Connections are opened with them while files that are being
+    /// replaced are incomplete or do not match.
     usable: Option<TlsCertificates>,
     /// Why the last ones of the provider were not usable.
     failure: Option<String>,
@@ -51,7 +51,11 @@ impl Certificates {
     /// Returns why the previous certificates are in use, if they are.
     pub(crate) fn failure(&self) -> Option<String> {
         let last = lock(&self.last);
-        last.failure.clone().filter(|_| last.usable.is_some())
+        if last.usable.is_some() {
+            last.failure.clone()
+        } else {
+            None
+        }
     }
 
     /// Returns the same client with the current certificates.
@@ -69,31 +73,39 @@ impl Certificates {
             deadline
         };
         let current = self.ask(runtime, end.min(deadline)).await;
-        let (previous, had_failed) = {
-            let mut last = lock(&self.last);
-            let before = (last.usable.take(), last.failure.is_some());
-            let usable = current.as_ref().ok().or(before.0.as_ref()).cloned();
-            *last = Last {
-                usable,
-                failure: current.as_ref().err().cloned(),
-            };
-            before
-        };
-        let certificates = match (current, previous) {
-            (Ok(current), _) => current,
-            (Err(reason), Some(previous)) => {
-                if !had_failed {
-                    warn!(
-                        target: log_target::CERTIFICATES, node = %node_name(client), cause = %reason,
-                        "using the previous certificates until the new ones are usable"
-                    );
-                }
-                previous
+
+        let certificates = match current {
+            Ok(current) => {
+                *lock(&self.last) = Last {
+                    usable: Some(current.clone()),
+                    failure: None,
+                };
+                current
             }
-            (Err(reason), None) => return Err(no_certificates(&reason)),
+            Err(reason) => self.fall_back(client, &reason)?,
         };
         Client::build_with_tls(client.get_connection_info().clone(), certificates)
             .map_err(|error| no_certificates(&reason(&error)))
+    }
+
+    /// Notes a failure of the provider, and returns the last usable certificates. Of several
+    /// failures in a row, only the first is logged.
+    fn fall_back(&self, client: &Client, reason: &str) -> Result<TlsCertificates, Cause> {
+        let mut last = lock(&self.last);
+        let last_failure = last.failure.replace(reason.to_owned());
+        let previous = last.usable.clone();
+        drop(last);
+
+        let Some(previous) = previous else {
+            return Err(no_certificates(reason));
+        };
+        if last_failure.is_none() {
+            warn!(
+                target: log_target::CERTIFICATES, node = %node_name(client), cause = %reason,
+                "using the previous certificates until the new ones are usable"
+            );
+        }
+        Ok(previous)
     }
 
     /// Returns the certificates of the provider if they are usable. The error never quotes them.
@@ -109,6 +121,7 @@ impl Certificates {
         let certificates = provided
             .map_err(|_| "the provider has panicked")?
             .map_err(|error| reason(&error))?;
+
         check(&certificates)?;
         Ok(certificates)
     }
@@ -121,18 +134,22 @@ fn check(certificates: &TlsCertificates) -> Result<(), &'static str> {
             .collect::<Result<Vec<_>, _>>()
             .unwrap_or_default()
     };
-    if let Some(authorities) = &certificates.root_cert
-        && !matches!(
-            RootCertStore::empty().add_parsable_certificates(parse(authorities)),
-            (1.., 0)
-        )
-    {
-        return Err("the CA certificate is missing or damaged");
+
+    if let Some(authorities) = &certificates.root_cert {
+        let (valid, invalid) = RootCertStore::empty().add_parsable_certificates(parse(authorities));
+        if valid == 0 || invalid > 0 {
+            return Err("the CA certificate is missing or damaged");
+        }
     }
-    let (Some(own), Some(crypto)) = (&certificates.client_tls, CryptoProvider::get_default())
-    else {
+
+    let Some(own) = &certificates.client_tls else {
         return Ok(());
     };
+    let Some(crypto) = CryptoProvider::get_default() else {
+        // Only a crypto provider can compare the key with the certificate.
+        return Ok(());
+    };
+
     let key = PrivateKeyDer::from_pem_slice(&own.client_key)
         .map_err(|_| "the private key is missing or damaged")?;
     CertifiedKey::from_der(parse(&own.client_cert), key, crypto)

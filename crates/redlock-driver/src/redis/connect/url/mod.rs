@@ -1,4 +1,5 @@
-//! Parses the URL of one server, of a primary with sentinels, or of a cluster. No error shows a part that may be a credential.
+//! Parses the URL of one server, of a primary with sentinels, or of a cluster. No error shows a
+//! part that may be a credential.
 
 mod options;
 mod server;
@@ -32,13 +33,16 @@ impl Deployment {
     pub(crate) fn parse(url: &str) -> Result<Self, ConfigError> {
         let (scheme, rest) = url.trim().split_once("://").unwrap_or_default();
         let scheme = scheme.to_ascii_lowercase();
-        let Some((
-            plain @ ("redis" | "rediss" | "valkey" | "valkeys"),
-            kind @ ("sentinel" | "cluster"),
-        )) = scheme.split_once(['+', '-'])
-        else {
+
+        // A scheme such as `redis+cluster` names several hosts. Any other URL is of one server.
+        let (plain, kind) = scheme.split_once(['+', '-']).unwrap_or_default();
+        let is_tcp = matches!(plain, "redis" | "rediss" | "valkey" | "valkeys");
+        let has_several_hosts = is_tcp && matches!(kind, "sentinel" | "cluster");
+        if !has_several_hosts {
             return parse_url(url).map(Self::Server);
-        };
+        }
+
+        // An error shows the hosts only when it is certain that they have no part of a password.
         let invalid = |shown: &str, reason: Box<str>| ConfigError::InvalidNode {
             node: format!("{scheme}://{shown}").into(),
             reason,
@@ -50,6 +54,7 @@ impl Deployment {
             ));
         }
         let parts = Parts::new(plain, rest).map_err(|reason| invalid(HIDDEN, reason))?;
+
         let deployment = if kind == "cluster" {
             parts.cluster()
         } else {
@@ -83,15 +88,20 @@ struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
+    /// Splits `rest`, which is the URL behind `://`. The error says how to write it.
     fn new(scheme: &'a str, rest: &'a str) -> Result<Self, Box<str>> {
         if rest.contains("://") {
             return Err("write the scheme once, and then the hosts: HOST:PORT,HOST:PORT".into());
         }
+
         let options: Vec<_> = options(rest).collect();
         let (rest, fragment) = split(rest, '#');
         let (rest, query) = split(rest, '?');
         let (authority, path) = split(rest, '/');
-        let (login, hosts) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
+        let hosts_start = authority.rfind('@').map_or(0, |at| at + 1);
+        let (login, hosts) = authority.split_at(hosts_start);
+
+        // Further hosts may be given as options: `?node=HOST:PORT`.
         let more = options
             .iter()
             .filter(|(name, _)| name == "node")
@@ -107,6 +117,7 @@ impl<'a> Parts<'a> {
                 "write the hosts as HOST:PORT,HOST:PORT, and an IPv6 address in brackets".into(),
             );
         }
+
         Ok(Self {
             scheme,
             login,
@@ -119,20 +130,20 @@ impl<'a> Parts<'a> {
     }
 
     fn cluster(&self) -> Result<Deployment, Box<str>> {
-        // The database is not checked here, because only the servers know whether their cluster has it.
+        // The database is not checked here, because only the servers know whether their cluster has
+        // it.
         let members = self.hosts.iter().map(|host| self.server(host, self.path));
         members.collect::<Result<_, _>>().map(Deployment::Cluster)
     }
 
+    /// Reads the parts as sentinels, the name of their primary, and the settings for that primary.
     fn sentinel(&self) -> Result<Deployment, Box<str>> {
-        // Lettuce and fred have the name at the end, and only the database in the path.
-        let option = self
-            .option(&["sentinelmasterid", "sentinelservicename"])
-            .map(str::to_owned);
-        let fragment = (!matches!(self.fragment, "" | INSECURE)).then(|| decode(self.fragment));
-        let (service, database) = match (option.or(fragment), split(self.path, '/')) {
-            (Some(service), _) => (service, self.path),
-            (None, (service, database)) => (decode(service), database),
+        let (service, database) = match self.service_behind_path() {
+            Some(service) => (service, self.path),
+            None => {
+                let (service, database) = split(self.path, '/');
+                (decode(service), database)
+            }
         };
         if service.is_empty() {
             return Err(
@@ -140,34 +151,42 @@ impl<'a> Parts<'a> {
                     .into(),
             );
         }
-        let sentinels = self
-            .hosts
-            .iter()
-            .map(|host| self.one_sentinel(host))
-            .collect::<Result<_, _>>()?;
+
+        let sentinels = self.hosts.iter().map(|host| self.one_sentinel(host));
         Ok(Deployment::Sentinel {
             service,
-            sentinels,
+            sentinels: sentinels.collect::<Result<_, _>>()?,
+            // The sentinels will name the real host.
             primary: self.server("any", database)?,
         })
     }
 
+    /// Returns the name of the primary if an option or the fragment has it, as in URLs for Lettuce
+    /// and fred. The path then has only the database.
+    fn service_behind_path(&self) -> Option<String> {
+        if let Some(service) = self.option(&["sentinelmasterid", "sentinelservicename"]) {
+            return Some(service.to_owned());
+        }
+
+        match self.fragment {
+            "" | INSECURE => None,
+            service => Some(decode(service)),
+        }
+    }
+
+    /// Returns the client for one sentinel. Its login is from the options: the one before the hosts
+    /// is the primary's.
     fn one_sentinel(&self, host: &str) -> Result<Client, Box<str>> {
         let host = host.trim_end_matches(':');
-        let port = if host.ends_with(']') || !host.contains(':') {
-            ":26379"
-        } else {
-            ""
-        };
-        let info = self
-            .client(&format!("{host}{port}"))?
-            .get_connection_info()
-            .clone();
+        let has_port = host.contains(':') && !host.ends_with(']');
+        let default_port = if has_port { "" } else { ":26379" };
+        let client = self.client(&format!("{host}{default_port}"))?;
+        let info = client.get_connection_info().clone();
+
+        let user = self.option(&["sentinelusername"]);
+        let password = self.option(&["sentinelpassword"]);
         let settings = info.redis_settings().clone();
-        let settings = match (
-            self.option(&["sentinelusername"]),
-            self.option(&["sentinelpassword"]),
-        ) {
+        let settings = match (user, password) {
             (Some(user), Some(password)) => settings.set_username(user).set_password(password),
             (Some(_), None) => return Err("sentinel_username needs sentinel_password".into()),
             (None, Some(password)) => settings.set_password(password),
@@ -192,6 +211,7 @@ impl<'a> Parts<'a> {
         })
     }
 
+    /// Returns the last value that is not empty, of the options with these names.
     fn option(&self, names: &[&str]) -> Option<&str> {
         let option = self
             .options
@@ -201,7 +221,8 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// The fragment with which the `redis` crate skips certificate verification, if it was built for that.
+/// The fragment with which the `redis` crate skips certificate verification, if it was built for
+/// that.
 const INSECURE: &str = "insecure";
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! Reads the options of a URL, and finds those that ask for something which does not happen.
 //!
-//! Such options are refused and not honoured. Programs with an earlier version of this library ignore `?db=3`, so
-//! they and this one would lock in different databases.
+//! Such options are refused and not honoured. Programs with an earlier version of this library
+//! ignore `?db=3`, so they and this one would lock in different databases.
 
 use redis::{ConnectionAddr, ConnectionInfo};
 
 /// Returns the options of a URL. Their names are in lower case and without `_` and `-`.
 pub(super) fn options(url: &str) -> impl Iterator<Item = (String, String)> {
-    let query = split(split(url.trim(), '#').0, '?').1;
+    let (url, _fragment) = split(url.trim(), '#');
+    let (_address, query) = split(url, '?');
     query
         .split('&')
         .filter(|option| !option.is_empty())
@@ -22,45 +23,64 @@ pub(super) fn options(url: &str) -> impl Iterator<Item = (String, String)> {
 
 /// Returns why an option of `url` is refused. `info` is what the URL was parsed to.
 pub(super) fn refusal(url: &str, info: &ConnectionInfo) -> Option<String> {
+    options(url).find_map(|(name, value)| option_refusal(&name, &value, info))
+}
+
+/// Returns what to write instead, if this option asks for something that `info` does not have.
+fn option_refusal(name: &str, value: &str, info: &ConnectionInfo) -> Option<String> {
+    let is_tls = matches!(info.addr(), ConnectionAddr::TcpTls { .. });
+    let is_off = OFF.contains(&&*value.to_ascii_lowercase());
+    let asks_for_tls = TLS.contains(&name) && !is_off;
+    if asks_for_tls && !is_tls {
+        let spelling = "rediss instead of redis at the start, with a host and a port";
+        return Some(no_effect("TLS", spelling));
+    }
+
+    // Unlike `?ssl`, the other options ask for nothing without a value.
+    if value.is_empty() {
+        return None;
+    }
+
     let settings = info.redis_settings();
     let is_socket = matches!(info.addr(), ConnectionAddr::Unix(_));
-    let is_tls = matches!(info.addr(), ConnectionAddr::TcpTls { .. });
-    options(url).find_map(|(name, value)| {
-        let is_off = OFF.contains(&&*value.to_ascii_lowercase());
-        let login = if is_socket {
-            "?user=USER&pass=PASSWORD"
-        } else {
-            "USER:PASSWORD@ before the host"
-        };
-        let (subject, spelling) = match &*name {
-            name if TLS.contains(&name) && !is_tls && !is_off => (
-                "TLS",
-                "rediss instead of redis at the start, with a host and a port".to_owned(),
-            ),
-            _ if value.is_empty() => return None,
-            "db" | "database" | "dbindex" if value.parse() != Ok(settings.db()) => {
-                let number = value
-                    .parse::<u16>()
-                    .map_or_else(|_| "NUMBER".to_owned(), |it| it.to_string());
-                let spelling = if is_socket {
-                    format!("?db={number}")
-                } else {
-                    format!("/{number} before the options")
-                };
-                ("another database", spelling)
-            }
-            "user" | "username" if settings.username().is_none() && value != "default" => {
-                ("a user", login.to_owned())
-            }
-            "pass" | "password" if settings.password().is_none() => {
-                ("a password", login.to_owned())
-            }
-            _ => return None,
-        };
-        Some(format!(
-            "an option of the URL asks for {subject} and has no effect: write {spelling}"
-        ))
-    })
+    let login = if is_socket {
+        "?user=USER&pass=PASSWORD"
+    } else {
+        "USER:PASSWORD@ before the host"
+    };
+
+    match name {
+        "db" | "database" | "dbindex" if value.parse() != Ok(settings.db()) => {
+            let spelling = database_spelling(value, is_socket);
+            Some(no_effect("another database", &spelling))
+        }
+        "user" | "username" if settings.username().is_none() && value != "default" => {
+            Some(no_effect("a user", login))
+        }
+        "pass" | "password" if settings.password().is_none() => {
+            Some(no_effect("a password", login))
+        }
+        _ => None,
+    }
+}
+
+/// Returns how a URL selects the database `value`. Only a number is quoted, because other text may
+/// be a credential.
+fn database_spelling(value: &str, is_socket: bool) -> String {
+    let number = match value.parse::<u16>() {
+        Ok(number) => number.to_string(),
+        Err(_) => "NUMBER".to_owned(),
+    };
+
+    if is_socket {
+        format!("?db={number}")
+    } else {
+        format!("/{number} before the options")
+    }
+}
+
+fn no_effect(subject: &str, spelling: &str) -> String {
+    format!("an option of the URL asks for {subject} and has no effect: write {spelling}")
 }
 
 /// Whether an option of `url` is a password, even if the URL cannot be used.
@@ -76,6 +96,8 @@ pub(super) fn split(text: &str, delimiter: char) -> (&str, &str) {
 
 /// Decodes percent notation.
 pub(super) fn decode(text: &str) -> String {
+    // The `redis` crate decodes the text as the value of an option, in which these three characters
+    // would have a meaning.
     let query = text
         .replace('+', "%2B")
         .replace('&', "%26")

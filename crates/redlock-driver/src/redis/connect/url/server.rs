@@ -7,12 +7,12 @@ use redis::io::tcp::TcpSettings;
 use redis::{Client, ConnectionAddr, RedisResult};
 use redlock_core::{ConfigError, printable};
 
-use super::options::refusal;
+use super::options::{refusal, split};
 
-/// Returns the name of the server that a client connects to: `host:port` or `unix:path`, in one spelling and
-/// without user, password and database. Two clients with the same name reach the same server, so they
-/// must not count as two nodes. Clients with different names may also reach the same server, because a host
-/// can have several names.
+/// Returns the name of the server that a client connects to: `host:port` or `unix:path`, in one
+/// spelling and without user, password and database. Two clients with the same name reach the same
+/// server, so they must not count as two nodes. Clients with different names may also reach the
+/// same server, because a host can have several names.
 #[must_use]
 pub(crate) fn node_name(client: &Client) -> Arc<str> {
     let address = client.get_connection_info().addr();
@@ -30,22 +30,21 @@ pub(crate) fn node_name(client: &Client) -> Arc<str> {
     printable(&name).into()
 }
 
-/// Makes a client for a URL such as `redis://user:password@host:port/database`, `rediss://...` for TLS, or
-/// `redis+unix:///path`. Small packets are sent at once (`TCP_NODELAY`). Does no I/O.
+/// Makes a client for a URL such as `redis://user:password@host:port/database`, `rediss://...` for
+/// TLS, or `redis+unix:///path`. Small packets are sent at once (`TCP_NODELAY`). Does no I/O.
 ///
 /// # Errors
-/// [`ConfigError::InvalidNode`] if the URL cannot be used. It names the host only if it is certain which part
-/// is the host, and never shows a part that may be a credential.
+/// [`ConfigError::InvalidNode`] if the URL cannot be used. It names the host only if it is certain
+/// which part is the host, and never shows a part that may be a credential.
 pub(crate) fn parse_url(url: &str) -> Result<Client, ConfigError> {
     let invalid = |reason: &str| ConfigError::InvalidNode {
         node: redacted(url).into(),
         reason: reason.into(),
     };
-    if !SCHEMES.iter().any(|scheme| {
-        url.trim_start()
-            .to_ascii_lowercase()
-            .starts_with(&format!("{scheme}:"))
-    }) {
+
+    let lower_case = url.trim_start().to_ascii_lowercase();
+    let has_scheme = |scheme| lower_case.starts_with(&format!("{scheme}:"));
+    if !SCHEMES.iter().any(has_scheme) {
         return Err(invalid(
             "not a Redis URL: it must begin with redis://, rediss:// or redis+unix://",
         ));
@@ -58,6 +57,7 @@ pub(crate) fn parse_url(url: &str) -> Result<Client, ConfigError> {
             "this URL takes one host: for several, write redis+cluster://HOSTS or redis+sentinel://HOSTS/NAME",
         ));
     }
+
     let client = Client::open(url).map_err(|error| match reason(&error.to_string()) {
         text if text.contains("the feature is not enabled") => invalid(
             "TLS needs the feature `rustls` of your adapter, as in features = [\"rustls\"] for redlock-tokio",
@@ -67,6 +67,7 @@ pub(crate) fn parse_url(url: &str) -> Result<Client, ConfigError> {
     if let Some(reason) = refusal(url, client.get_connection_info()) {
         return Err(invalid(&reason));
     }
+
     let info = client
         .get_connection_info()
         .clone()
@@ -99,21 +100,23 @@ pub(crate) fn with_certificates(
     client: &Client,
     certificates: &redis::TlsCertificates,
 ) -> Result<Client, ConfigError> {
-    Client::build_with_tls(client.get_connection_info().clone(), certificates.clone()).map_err(
-        |error| {
-            // The details of the error may quote a line of the key.
-            let text = error.to_string();
-            let reason = if is_tls(client) {
-                reason(&text).split(':').next().unwrap_or_default()
-            } else {
-                "certificates need TLS: write rediss instead of redis at the start"
-            };
-            ConfigError::InvalidNode {
-                node: (*node_name(client)).into(),
-                reason: reason.into(),
-            }
-        },
-    )
+    let info = client.get_connection_info().clone();
+    let error = match Client::build_with_tls(info, certificates.clone()) {
+        Ok(client) => return Ok(client),
+        Err(error) => error,
+    };
+
+    let text = error.to_string();
+    let reason = if is_tls(client) {
+        // The details behind the colon may quote a line of the key.
+        reason(&text).split(':').next().unwrap_or_default()
+    } else {
+        "certificates need TLS: write rediss instead of redis at the start"
+    };
+    Err(ConfigError::InvalidNode {
+        node: (*node_name(client)).into(),
+        reason: reason.into(),
+    })
 }
 
 pub(crate) fn is_tls(client: &Client) -> bool {
@@ -126,8 +129,9 @@ pub(crate) fn is_tls(client: &Client) -> bool {
 /// Checks whether a connection to the server of `client` can be tried.
 ///
 /// # Errors
-/// [`ConfigError::InvalidNode`] for TLS if no crypto provider was installed for rustls. Without one, rustls
-/// panics at the first connection, unless it was built with exactly one provider. We do not rely on that.
+/// [`ConfigError::InvalidNode`] for TLS if no crypto provider was installed for rustls. Without
+/// one, rustls panics at the first connection, unless it was built with exactly one provider. We do
+/// not rely on that.
 pub(crate) fn usable(client: &Client) -> Result<(), ConfigError> {
     #[cfg(feature = "rustls")]
     if is_tls(client) && rustls::crypto::CryptoProvider::get_default().is_none() {
@@ -142,8 +146,9 @@ pub(crate) fn usable(client: &Client) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Returns whether a user name or password contains a character that ends the host of a URL. What stands before it can
-/// look like a host: `redis://:p@ss#word@host` would send `p` to the host `ss`.
+/// Returns whether a user name or password contains a character that ends the host of a URL. What
+/// stands before it can look like a host: `redis://:p@ss#word@host` would send `p` to the host
+/// `ss`.
 pub(super) fn has_delimiter_in_credentials(url: &str) -> bool {
     let Some((scheme, rest)) = url.split_once("://") else {
         return false;
@@ -167,8 +172,8 @@ fn reason(text: &str) -> &str {
     text.split(" - ").next().unwrap_or_default()
 }
 
-/// Returns the parts of a URL that can be shown, even if the URL is invalid: the scheme, and the host and port
-/// or the path if it is clear where they are.
+/// Returns the parts of a URL that can be shown, even if the URL is invalid: the scheme, and the
+/// host and port or the path if it is clear where they are.
 fn redacted(url: &str) -> String {
     let url = url.trim();
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
@@ -176,16 +181,21 @@ fn redacted(url: &str) -> String {
         .iter()
         .find(|known| scheme.eq_ignore_ascii_case(known));
     let shown = scheme.map_or_else(String::new, |scheme| format!("{scheme}://"));
-    let plain = rest.find(['?', '#']).map_or(rest, |end| &rest[..end]);
-    if rest[plain.len()..].contains('@') {
+
+    let query_start = rest.find(['?', '#']).unwrap_or(rest.len());
+    let (plain, query) = rest.split_at(query_start);
+    if query.contains('@') {
         // Either a password with `?` or `#`, or a query that has a password with `@`.
         return shown + HIDDEN;
     }
+
+    // The login is cut off, and the path too, unless that is the address of a Unix socket.
     let address = plain.rsplit_once('@').map_or(plain, |(_, address)| address);
     if scheme.is_some_and(|scheme| scheme.ends_with("unix")) {
         return shown + address;
     }
-    let address = address.find('/').map_or(address, |end| &address[..end]);
+    let (address, _path) = split(address, '/');
+
     if is_host_and_port(address) {
         shown + address
     } else {
@@ -199,6 +209,7 @@ pub(super) fn is_host_and_port(address: &str) -> bool {
         Some((host, port)) if !address.ends_with(']') => (host, port),
         _ => (address, ""),
     };
+
     let literal = host
         .strip_prefix('[')
         .and_then(|host| host.strip_suffix(']'));
@@ -208,10 +219,9 @@ pub(super) fn is_host_and_port(address: &str) -> bool {
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_')),
     };
-    !host.is_empty()
-        && host_is_plain
-        && port.len() <= 5
-        && port.bytes().all(|byte| byte.is_ascii_digit())
+    let port_is_plain = port.len() <= 5 && port.bytes().all(|byte| byte.is_ascii_digit());
+
+    !host.is_empty() && host_is_plain && port_is_plain
 }
 
 pub(super) const HIDDEN: &str = "(address withheld)";
