@@ -183,7 +183,8 @@ impl FakeServer {
         redis::Client::open("redis://user:hunter2@127.0.0.1:1").unwrap()
     }
 
-    /// Lets the test reply to the commands that check an idle connection. By default they succeed at once.
+    /// Lets the test reply to the commands that check an idle connection. By default they succeed
+    /// at once.
     pub(super) fn test_idle(&self) {
         lock(&self.server).tests_idle = true;
     }
@@ -208,8 +209,9 @@ impl FakeServer {
         lock(&self.server).closed
     }
 
-    /// The commands that arrived on a connection. Each is its name and the first two digits of its token. A `SET` with
-    /// `IFEQ` is shown as `SETIFEQ`, and the script of a first acquire as `SET`.
+    /// The commands that arrived on a connection. Each is its name and the first two digits of its
+    /// token. A `SET` with `IFEQ` is shown as `SETIFEQ`, and the script of a first acquire as
+    /// `SET`.
     pub(super) fn calls(&self, connection: usize) -> Vec<String> {
         let server = lock(&self.server);
         let Some(calls) = server.connections.get(connection) else {

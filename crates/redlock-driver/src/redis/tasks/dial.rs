@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join;
-use redis::{Value, cmd};
+use redis::{RedisError, Value, cmd};
 use redlock_core::{Cause, CauseKind, ErrorClass};
 
 use super::shared::Shared;
@@ -17,7 +17,7 @@ use crate::redis::connect::{
 use crate::redis::endpoint::Endpoint;
 use crate::redis::sentinel::{Primary, Sentinels, Verdict};
 use crate::redis::socket::{Connect, Connection};
-use crate::runtime::timeout;
+use crate::runtime::{Runtime, timeout};
 
 /// A connection that is not used yet, and what is known of its server.
 pub(super) struct Dialled<C> {
@@ -26,7 +26,8 @@ pub(super) struct Dialled<C> {
     pub(super) resolved: Resolved,
 }
 
-/// Dials, and lets the machine see how far that has come.
+/// Opens a connection, and asks its server what the node's settings need to know. The machine sees
+/// how far that has come.
 pub(super) async fn dial<R: Connect>(
     shared: Arc<Shared<R>>,
 ) -> Result<Dialled<R::Connection>, Cause> {
@@ -48,10 +49,13 @@ pub(super) async fn dial<R: Connect>(
         }
         _ => None,
     };
-    let (shared, begun) = (&shared, runtime.now());
+
+    let shared = &shared;
+    let begun = runtime.now();
     let connect = |attempt: Attempt| async move {
-        let attempt =
-            attempt.with_fallback(shared.input(|machine, now| machine.on_attempt(now, begun)));
+        // The machine says whether the last addresses may be used if DNS fails.
+        let may_fall_back = shared.input(|machine, now| machine.on_attempt(now, begun));
+        let attempt = attempt.with_fallback(may_fall_back);
         let connection = match named {
             Some((sentinels, primary)) => {
                 sentinels
@@ -60,6 +64,7 @@ pub(super) async fn dial<R: Connect>(
             }
             None => endpoint.connect(runtime, &attempt, None).await?,
         };
+
         if replicas > 0 {
             check_not_shared(&connection).await?;
         }
@@ -68,6 +73,7 @@ pub(super) async fn dial<R: Connect>(
         } else {
             None
         };
+
         Ok(Dialled {
             connection,
             uptime,
@@ -77,8 +83,8 @@ pub(super) async fn dial<R: Connect>(
     within(runtime, limit, &progress, connect).await
 }
 
-/// Returns the primary that the sentinels name. Without a verdict it waits for `limit`: the machine replaces the dial as soon
-/// as it has one.
+/// Returns the primary that the sentinels name. Without a verdict it waits for `limit`: the machine
+/// replaces the dial as soon as it has one.
 async fn named_primary<R: Connect>(
     shared: &Shared<R>,
     sentinels: &Sentinels,
@@ -90,43 +96,53 @@ async fn named_primary<R: Connect>(
         Some(Verdict::Undecided) => timeout::sleep(&shared.runtime, limit).await,
         _ => {}
     }
+
     Err(sentinels
         .explain(&shared.runtime)
         .unwrap_or_else(no_connection))
 }
 
-/// Fails unless the server sees the connection as one client. Behind a proxy that spreads commands over connections of
-/// its own, `WAIT` would say yes without covering our writes.
+/// Fails unless the server sees the connection as one client. Behind a proxy that spreads commands
+/// over connections of its own, `WAIT` would say yes without covering our writes.
 async fn check_not_shared(connection: &impl Connection) -> Result<(), Cause> {
     let id = || {
         connection
             .call(cmd("CLIENT").arg("ID").to_owned())
             .map(|id| id.and_then(Value::extract_error))
     };
-    let seen = match join(id(), id()).await {
-        (Ok(Value::Int(first)), Ok(Value::Int(second))) if first == second => return Ok(()),
-        (Ok(_), Ok(_)) => "no constant number".to_owned(),
-        (Err(error), _) | (_, Err(error)) => {
-            let cause = codec::connect_cause(&error, None);
-            let detail = format!(
-                "CLIENT ID, which replicas needs: {}",
-                cause.detail().unwrap_or_default()
-            );
-            match error.code().map(ErrorClass::of) {
-                Some(ErrorClass::Unavailable | ErrorClass::NoLogin) => return Err(cause),
-                None | Some(ErrorClass::Forbidden) => {
-                    return Err(cause.restated(cause.kind(), detail));
-                }
-                Some(_) => cause.detail().unwrap_or_default().to_owned(),
-            }
-        }
-    };
-    let detail =
-        format!("this may be a proxy, behind which WAIT proves nothing (CLIENT ID: {seen})");
-    Err(Cause::described(CauseKind::NotReplicated, detail))
+
+    match join(id(), id()).await {
+        (Ok(Value::Int(first)), Ok(Value::Int(second))) if first == second => Ok(()),
+        (Ok(_), Ok(_)) => Err(proxy_cause("no constant number")),
+        (Err(error), _) | (_, Err(error)) => Err(client_id_cause(&error)),
+    }
 }
 
-/// Ends the watches of keys, unless their connection still works and leads to the same server as this new one.
+/// Converts an error of `CLIENT ID`.
+fn client_id_cause(error: &RedisError) -> Cause {
+    let cause = codec::connect_cause(error, None);
+    let text = cause.detail().unwrap_or_default();
+
+    match error.code().map(ErrorClass::of) {
+        // Any other command would fail in the same way.
+        Some(ErrorClass::Unavailable | ErrorClass::NoLogin) => cause,
+        // The connection broke at this command, or the user may not send it.
+        None | Some(ErrorClass::Forbidden) => {
+            let detail = format!("CLIENT ID, which replicas needs: {text}");
+            cause.restated(cause.kind(), detail)
+        }
+        Some(_) => proxy_cause(text),
+    }
+}
+
+fn proxy_cause(reply: &str) -> Cause {
+    let detail =
+        format!("this may be a proxy, behind which WAIT proves nothing (CLIENT ID: {reply})");
+    Cause::described(CauseKind::NotReplicated, detail)
+}
+
+/// Ends the watches of keys, unless their connection still works and leads to the same server as
+/// this new one.
 pub(super) async fn check_tracking<R: Connect>(shared: Arc<Shared<R>>, new: R::Connection) {
     let Shared {
         runtime, tracking, ..
@@ -134,39 +150,55 @@ pub(super) async fn check_tracking<R: Connect>(shared: Arc<Shared<R>>, new: R::C
     let Some(tracked) = tracking.connection() else {
         return;
     };
-    let ask = async |connection, limit| {
-        let uptime = timeout::timeout_at(
-            runtime,
-            runtime.now().saturating_add(limit),
-            query_uptime(connection),
-        );
-        if let Ok(Uptime::Known(run, _)) = uptime.await?.map_err(drop) {
-            Some(run)
-        } else {
-            None
-        }
+
+    // A server that is slow is slow on both connections. So the time of the old one counts from the
+    // reply on the new one.
+    let is_same_server = match run_id(runtime, &new, backoff::BACKGROUND).await {
+        Some(id) => run_id(runtime, &tracked, CONNECT_TIMEOUT).await == Some(id),
+        None => false,
     };
-    // A server that is slow is slow on both connections. So the time of the old one counts from the reply on the new one.
-    let run = ask(&new, backoff::BACKGROUND).await;
-    if run.is_none() || ask(&tracked, CONNECT_TIMEOUT).await != run {
+    if !is_same_server {
         tracking.disconnect();
     }
 }
 
-/// Asks a server once a second how long it has been running, until that is known.
+/// Returns the `run_id` of a server, if it gives that within `limit`.
+async fn run_id(
+    runtime: &impl Runtime,
+    connection: &impl Connection,
+    limit: Duration,
+) -> Option<String> {
+    let deadline = runtime.now().saturating_add(limit);
+    match timeout::timeout_at(runtime, deadline, query_uptime(connection)).await? {
+        Ok(Uptime::Known(run_id, _)) => Some(run_id),
+        Ok(Uptime::Unknown(_)) | Err(_) => None,
+    }
+}
+
+/// Asks a server once a second how long it has been running, until that is known. Does nothing
+/// without a connection.
 pub(super) async fn watch_uptime<R: Connect>(
     shared: Arc<Shared<R>>,
     generation: u64,
-    mut connection: Option<R::Connection>,
+    connection: Option<R::Connection>,
 ) {
+    let Some(connection) = connection else {
+        return;
+    };
     let runtime = &shared.runtime;
-    while let Some(asked) = connection.clone() {
+
+    loop {
         timeout::sleep(runtime, QUERY_INTERVAL).await;
         let deadline = runtime.now().saturating_add(backoff::BACKGROUND);
-        if let Some(Ok(uptime)) = timeout::timeout_at(runtime, deadline, query_uptime(&asked)).await
-        {
-            connection.take_if(|_| matches!(uptime, Uptime::Known(..)));
-            shared.input(|machine, now| machine.on_uptime(now, generation, uptime));
+        let reply = timeout::timeout_at(runtime, deadline, query_uptime(&connection)).await;
+        let Some(Ok(uptime)) = reply else {
+            continue;
+        };
+
+        let is_known = matches!(uptime, Uptime::Known(..));
+        shared.input(|machine, now| machine.on_uptime(now, generation, uptime));
+        if is_known {
+            return;
         }
     }
 }

@@ -19,8 +19,9 @@ use crate::request::{
 };
 use crate::runtime::{OnDrop, lock, timeout};
 
-/// One Redis server, or the primary that sentinels name. It connects at the first request, and stays connected until
-/// it is closed, or dropped and has no pending releases. [`NodeMachine`] has the rules.
+/// One Redis server, or the primary that sentinels name. It connects at the first request, and
+/// stays connected until it is closed, or dropped and has no pending releases. [`NodeMachine`] has
+/// the rules.
 pub(crate) struct ManagedConnection<R: Connect>(pub(super) Arc<Shared<R>>);
 
 impl<R: Connect> ManagedConnection<R> {
@@ -44,7 +45,8 @@ impl<R: Connect> ManagedConnection<R> {
         &self.0.options.health
     }
 
-    /// Sends a request, whose reply goes to `sink`. Returns the request if there is no task, and no runtime here.
+    /// Sends a request, whose reply goes to `sink`. Returns the request if there is no task, and no
+    /// runtime here.
     pub(crate) fn send(
         &self,
         now: Instant,
@@ -53,16 +55,20 @@ impl<R: Connect> ManagedConnection<R> {
         options: SendOptions,
     ) -> Result<RequestId, Box<Request>> {
         let mut state = self.0.lock();
-        if state.task.is_none() && !state.machine.is_closed() {
+        if state.lacks_task() {
             state = node_task::start(&self.0, state);
             if state.task.is_none() {
                 return Err(request.into());
             }
         }
+
         let id = state.machine.send(now, request, sink, options);
+
+        // The caller writes if it can, which saves a switch to the node's task.
         while !options.more_follows && state.machine.should_write_now() {
             state = self.0.write(state, now);
         }
+
         Shared::<R>::unlock(state, now);
         Ok(id)
     }
@@ -75,7 +81,10 @@ impl<R: Connect> ManagedConnection<R> {
         self.0.input(NodeMachine::handle_timeout);
     }
 
-    /// Opens one more connection, for queries that must not delay a lease. The endpoint keeps its steps.
+    /// Opens one more connection, for queries that must not delay a lease.
+    ///
+    /// The endpoint keeps how long each step of connecting took, so that the caller can explain a
+    /// timeout, also after it has dropped this future.
     pub(crate) fn dial(
         &self,
     ) -> impl Future<Output = Result<R::Connection, Cause>> + Send + 'static + use<R> {
@@ -85,13 +94,18 @@ impl<R: Connect> ManagedConnection<R> {
                 runtime, endpoint, ..
             } = &*shared;
             let progress = Progress::default();
-            let note =
+            let note_steps =
                 |is_connected| endpoint.note_steps(progress.steps(runtime.now()), is_connected);
-            let dropped = OnDrop::new(|| note(false));
+            let dropped = OnDrop::new(|| note_steps(false));
+
             let connect = |attempt| async move { endpoint.connect(runtime, &attempt, None).await };
             let connected = within(runtime, Duration::ZERO, &progress, connect).await;
             dropped.disarm();
-            connected.inspect(|_| note(true))
+
+            if connected.is_ok() {
+                note_steps(true);
+            }
+            connected
         }
     }
 
@@ -101,17 +115,12 @@ impl<R: Connect> ManagedConnection<R> {
     ) -> impl Future<Output = Result<(), Cause>> + Send + 'static + use<R> {
         let shared = Arc::clone(&self.0);
         async move {
-            let Shared {
-                runtime,
-                endpoint: Endpoint::Sentinel(sentinels),
-                ..
-            } = &*shared
-            else {
+            let Endpoint::Sentinel(sentinels) = &shared.endpoint else {
                 return Ok(());
             };
-            sentinels
-                .check(runtime, runtime.now().saturating_add(DIAL_TIMEOUT))
-                .await
+
+            let deadline = shared.runtime.now().saturating_add(DIAL_TIMEOUT);
+            sentinels.check(&shared.runtime, deadline).await
         }
     }
 
@@ -131,10 +140,11 @@ impl<R: Connect> ManagedConnection<R> {
         self.0.lock().task.is_some()
     }
 
-    /// Starts its task on the runtime that is running here, unless it has one. That opens no connection to the server.
+    /// Starts its task on the runtime that is running here, unless it has one. That opens no
+    /// connection to the server.
     pub(crate) fn start(&self) {
         let state = self.0.lock();
-        if state.task.is_none() && !state.machine.is_closed() {
+        if state.lacks_task() {
             drop(node_task::start(&self.0, state));
         }
     }
@@ -149,28 +159,34 @@ impl<R: Connect> ManagedConnection<R> {
         self.0.tracking.end_watches(has_moved);
     }
 
-    /// Closes all connections for good. Requests in flight have an unknown result; those that wait and later ones are
-    /// not executed.
+    /// Closes all connections for good. Requests in flight have an unknown result; those that wait
+    /// and later ones are not executed.
     pub(crate) fn close(&self) {
         self.0.tracking.close();
         self.0.input(NodeMachine::close);
     }
 
-    /// Ends when no release has to be sent again, or when the node has been failing for [`WAIT_WHILE_DOWN`]: it may be
-    /// back in a moment, but a node that is gone must not delay the end of a program.
+    /// Ends when no release has to be sent again, or when the node has been failing for
+    /// [`WAIT_WHILE_DOWN`]: it may be back in a moment, but a node that is gone must not delay the
+    /// end of a program.
     pub(crate) fn settled(&self) -> impl Future<Output = ()> + Send + 'static + use<R> {
         let shared = Arc::clone(&self.0);
         async move {
-            let mut up = shared.input(|machine, now| {
+            // Pending releases do not wait for the end of a backoff.
+            let mut last_up_at = shared.input(|machine, now| {
                 if machine.has_pending_releases() {
                     machine.dial_now(now);
                 }
                 now
             });
+
             let is_settled = || {
                 shared.input(|machine, now| {
-                    up = if machine.is_failing() { up } else { now };
-                    !machine.has_pending_releases() || now.saturating_since(up) >= WAIT_WHILE_DOWN
+                    if !machine.is_failing() {
+                        last_up_at = now;
+                    }
+                    let is_gone = now.saturating_since(last_up_at) >= WAIT_WHILE_DOWN;
+                    is_gone || !machine.has_pending_releases()
                 })
             };
             timeout::poll_until(&shared.runtime, is_settled).await;
@@ -181,6 +197,7 @@ impl<R: Connect> ManagedConnection<R> {
 impl<R: Connect> Drop for ManagedConnection<R> {
     fn drop(&mut self) {
         self.0.lock().is_dropped = true;
+        // An empty input wakes the task, so that it can end.
         self.0.input(|_, _| ());
     }
 }
@@ -199,9 +216,11 @@ pub(crate) async fn reply_to(
         .map(|details| details.options)
         .unwrap_or_default();
     let id = send(request, sink, options).map_err(|_| Fault::NotExecuted(no_runtime()))?;
+
     let cancel = OnDrop::new(|| cancel(id));
     let reply = reply.await;
     cancel.disarm();
+
     reply.unwrap_or_else(|_| Err(Fault::Unknown(no_runtime())))
 }
 
@@ -258,10 +277,12 @@ impl<R: Connect> ManagedConnection<R> {
         }
     }
 
-    /// Takes a request from the node of another primary.
+    /// Takes a request from the node of another primary. Fails it if there is no runtime for a
+    /// task.
     pub(crate) fn adopt(&self, entry: Entry<Sink>) {
-        let (now, mut state) = (self.0.runtime.now(), self.0.lock());
-        if state.task.is_none() && !state.machine.is_closed() {
+        let now = self.0.runtime.now();
+        let mut state = self.0.lock();
+        if state.lacks_task() {
             state = node_task::start(&self.0, state);
             if state.task.is_none() {
                 drop(state);
@@ -271,6 +292,7 @@ impl<R: Connect> ManagedConnection<R> {
                 return;
             }
         }
+
         state.machine.adopt(now, entry);
         Shared::<R>::unlock(state, now);
     }

@@ -1,4 +1,8 @@
-//! The task of a node: reads replies, writes the requests that have queued up, and carries out the machine's outputs.
+//! The task of a node: reads replies, writes the requests that have queued up, and carries out the
+//! machine's outputs.
+//!
+//! A *call* is the future of one batch of commands, and a *dial* that of a new connection. The
+//! connections of a node are numbered by their *generation*.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -13,7 +17,8 @@ use tracing::{debug, warn};
 
 use super::dial::{self, Dialled};
 use super::replies::{BatchCall, WakeBudget, next_ended};
-use super::shared::{Locked, Open, Shared, Sink, TaskState, deliver};
+use super::shared::{Locked, Shared, Sink, deliver};
+use super::task_state::{Open, TaskState};
 use crate::log_target;
 use crate::redis::connect::Uptime;
 use crate::redis::endpoint::Endpoint;
@@ -28,15 +33,7 @@ pub(super) fn start<'a, R: Connect>(
     shared: &'a Arc<Shared<R>>,
     mut state: Locked<'a, R>,
 ) -> Locked<'a, R> {
-    let (connections, new_calls) = (Vec::new(), Vec::new());
-    state.task = Some(TaskState {
-        connections,
-        new_calls,
-        polls: 0,
-        has_missed_call: false,
-        wakes_at: None,
-        waker: None,
-    });
+    state.task = Some(TaskState::new());
     state
         .machine
         .on_task_started(random_seed(&shared.runtime).unwrap_or_default());
@@ -48,11 +45,13 @@ pub(super) fn start<'a, R: Connect>(
         calls: Vec::new(),
         replies: VecDeque::new(),
         dial: None,
-        watch: None,
-        watched: 0,
+        follow_up: None,
+        follow_up_generation: 0,
         timer: None,
         has_yielded: false,
     };
+
+    // A task that cannot be spawned is dropped, and removes its state.
     if let Err(error) = fork::spawn(&shared.runtime, task) {
         warn!(target: log_target::CONNECTIONS, node = %shared.name, %error, "not connecting");
     }
@@ -70,17 +69,20 @@ struct NodeTask<R: Connect> {
     /// Replies that are not delivered yet.
     replies: VecDeque<Delivery<Sink>>,
     dial: Option<BoxFuture<'static, Result<Dialled<R::Connection>, Cause>>>,
-    /// Watches the server of the latest connection, whose generation is `watched`.
-    watch: Option<BoxFuture<'static, ()>>,
-    watched: u64,
+    /// Runs the queries that follow a dial: for the uptime, and for the tracking of keys.
+    follow_up: Option<BoxFuture<'static, ()>>,
+    /// The generation of the connection that these queries use.
+    follow_up_generation: u64,
     sentinels: Option<SentinelLink<R>>,
     timer: Option<BoxFuture<'static, ()>>,
+    /// The last poll has left a batch unwritten, so that other tasks could add to it.
     has_yielded: bool,
 }
 
 impl<R: Connect> Future for NodeTask<R> {
     type Output = ();
 
+    /// Reads replies, carries out the outputs of the machine, and writes the next batch.
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = self.get_mut();
         let shared = Arc::clone(&this.shared);
@@ -88,40 +90,39 @@ impl<R: Connect> Future for NodeTask<R> {
         let Some(task) = &mut state.task else {
             return Poll::Ready(());
         };
-        this.calls.append(&mut task.new_calls);
-        (task.polls, task.has_missed_call) = (task.polls + 1, false);
-        let waker = task
-            .waker
-            .take()
-            .filter(|waker| waker.will_wake(cx.waker()));
-        let budget = match shared.router {
-            Some(_) => WakeBudget::ALL,
-            // The next requests of all callers then share one check.
-            None if state.machine.asks_replicas() => WakeBudget::ALL,
-            None => WakeBudget::new(state.machine.unanswered() + this.replies.len()),
-        };
+        task.begin_poll(&mut this.calls);
+        let reusable_waker = task.take_waker().filter(|it| it.will_wake(cx.waker()));
+        let budget = this.wake_budget(&state.machine);
         drop(state);
 
         // Replies come before timeouts: after a pause of the process, both are there.
         this.read(cx, budget);
         let mut state = this.poll_machine(&shared, cx);
-        if state.machine.is_closed() || (state.is_dropped && !state.machine.has_pending_releases())
-        {
+
+        let is_unneeded = state.is_dropped && !state.machine.has_pending_releases();
+        if state.machine.is_closed() || is_unneeded {
             return Poll::Ready(());
         }
-        // Other tasks run before a batch is written: they may have more to send. While replies are left, the callers
-        // that were woken have run already.
-        let can_write = state.machine.can_write();
-        if can_write && (this.has_yielded || !this.replies.is_empty()) {
-            state = shared.write(state, shared.runtime.now());
+
+        // Other tasks run before a batch is written: they may have more to send. While replies are
+        // left, the callers that were woken have run already.
+        if state.machine.can_write() {
+            let have_others_run = this.has_yielded || !this.replies.is_empty();
+            if have_others_run {
+                state = shared.write(state, shared.runtime.now());
+            }
+            this.has_yielded = state.machine.can_write();
+        } else {
+            this.has_yielded = false;
         }
-        this.has_yielded = can_write && state.machine.can_write();
+
+        // With work left, the task only yields. Otherwise it sleeps.
         state.machine.take_replies(&mut this.replies);
         if state.needs_task() || !this.replies.is_empty() {
             drop(state);
             cx.waker().wake_by_ref();
         } else if let Some(task) = &mut state.task {
-            task.waker = Some(waker.unwrap_or_else(|| cx.waker().clone()));
+            task.sleep(reusable_waker.unwrap_or_else(|| cx.waker().clone()));
         }
         Poll::Pending
     }
@@ -131,27 +132,26 @@ impl<R: Connect> NodeTask<R> {
     /// Reads replies and delivers them, until enough callers were woken.
     fn read(&mut self, cx: &mut Context<'_>, mut budget: WakeBudget) {
         loop {
-            let ended = if self.replies.is_empty() {
-                next_ended(&mut self.calls, cx)
-            } else {
-                None
-            };
-            if ended.is_none() && self.replies.is_empty() {
-                return;
+            // The next call is read only when all replies of the last one are delivered.
+            let mut ended = None;
+            if self.replies.is_empty() {
+                ended = next_ended(&mut self.calls, cx);
+                if ended.is_none() {
+                    return;
+                }
             }
+
             let now = self.shared.runtime.now();
             if let Some((batch, values)) = ended {
+                let result = CallResult {
+                    values,
+                    at_once: false,
+                };
                 let machine = &mut self.shared.lock().machine;
-                machine.on_replies(
-                    now,
-                    batch,
-                    CallResult {
-                        values,
-                        at_once: false,
-                    },
-                );
+                machine.on_replies(now, batch, result);
                 machine.take_replies(&mut self.replies);
             }
+
             while !budget.is_spent()
                 && let Some(reply) = self.replies.pop_front()
             {
@@ -163,71 +163,108 @@ impl<R: Connect> NodeTask<R> {
         }
     }
 
-    /// Passes the time and the result of the dial to the machine, and carries out its outputs until there is none.
+    /// Returns how many callers this poll may wake.
+    #[inline]
+    fn wake_budget(&self, machine: &NodeMachine<Sink>) -> WakeBudget {
+        // If replicas must confirm, callers that are woken together share their next check.
+        let is_shard = self.shared.router.is_some();
+        if is_shard || machine.asks_replicas() {
+            WakeBudget::ALL
+        } else {
+            WakeBudget::new(machine.unanswered() + self.replies.len())
+        }
+    }
+
+    /// Passes the time and the result of the dial to the machine, and carries out its outputs until
+    /// there is none.
     fn poll_machine<'a>(&mut self, shared: &'a Shared<R>, cx: &mut Context<'_>) -> Locked<'a, R> {
         loop {
             self.poll_queries(cx);
             if poll_some(&mut self.timer, cx).is_some() {
                 shared.input(NodeMachine::handle_timeout);
             }
+
             let mut state = shared.lock();
             if state.machine.has_output() {
                 drop(state);
                 self.carry_out_all();
                 continue;
             }
+
             let next = state.machine.next_timeout();
             let Some(task) = &mut state.task else {
                 return state;
             };
-            task.wakes_at = task.wakes_at.filter(|_| self.timer.is_some());
-            let Some(next) = next.filter(|next| task.wakes_at.is_none_or(|at| *next < at)) else {
+            if self.timer.is_none() {
+                task.set_timer(None);
+            }
+
+            // A timer that is too early stays: most timeouts are moved on before they are due. A
+            // new timer is polled by the next round.
+            let Some(next) = next.filter(|next| task.would_wake_after(*next)) else {
                 return state;
             };
-            task.wakes_at = Some(next);
+            task.set_timer(Some(next));
             drop(state);
             self.timer = Some(Box::pin(shared.runtime.sleep_until(next)));
         }
     }
 
-    /// Polls the dial and the watch, but not on a caller's thread. They call a user's provider of credentials, which may
-    /// need a lock that the caller holds. And TLS would use the caller's tokio runtime, which is blocked.
+    /// Polls the sentinels, the dial and the queries that follow it.
     fn poll_queries(&mut self, cx: &mut Context<'_>) {
-        if (self.dial.is_some() || self.watch.is_some() || self.sentinels.is_some())
-            && self.shared.runtime.runs_on_caller()
-        {
-            return cx.waker().wake_by_ref();
+        // A blocking runtime may run this task on a caller's thread. The queries must wait for
+        // another one: they call a user's provider of credentials, which may need a lock that the
+        // caller holds. And TLS would use the caller's tokio runtime, which is blocked.
+        let has_queries =
+            self.dial.is_some() || self.follow_up.is_some() || self.sentinels.is_some();
+        if has_queries && self.shared.runtime.runs_on_caller() {
+            cx.waker().wake_by_ref();
+            return;
         }
-        self.sentinels.iter_mut().for_each(|it| it.poll(cx));
-        if let Some(dialled) = poll_some(&mut self.dial, cx) {
-            self.sentinels
-                .iter_mut()
-                .for_each(|it| it.on_dialled(dialled.is_ok()));
+
+        if let Some(sentinels) = &mut self.sentinels {
+            sentinels.poll(cx);
+        }
+
+        if let Some(result) = poll_some(&mut self.dial, cx) {
+            if let Some(sentinels) = &mut self.sentinels {
+                sentinels.on_dialled(result.is_ok());
+            }
             // The dial may have brought a new map of slots.
             self.shared.reroute();
-            self.on_dialled(dialled, cx);
+
+            match result {
+                Ok(dialled) => self.on_dialled(dialled, cx),
+                Err(cause) => self.on_dial_failed(cause),
+            }
         }
-        poll_some(&mut self.watch, cx);
+
+        poll_some(&mut self.follow_up, cx);
     }
 
-    fn on_dialled(&mut self, dialled: Result<Dialled<R::Connection>, Cause>, cx: &Context<'_>) {
+    /// Passes the failure of the dial to the machine, unless that has asked for another dial.
+    fn on_dial_failed(&self, cause: Cause) {
+        let node = &self.shared.name;
+        debug!(target: log_target::CONNECTIONS, %node, %cause, "could not connect");
+
+        self.shared.input(|machine, now| {
+            if !machine.has_new_dial() {
+                machine.on_dial_failed(now, cause);
+            }
+        });
+    }
+
+    /// Offers a new connection to the machine. If that takes it, starts the queries that follow a
+    /// dial.
+    fn on_dialled(&mut self, dialled: Dialled<R::Connection>, cx: &Context<'_>) {
         let shared = Arc::clone(&self.shared);
         let node = &shared.name;
         let Dialled {
             connection,
             uptime,
             resolved,
-        } = match dialled {
-            Ok(dialled) => dialled,
-            Err(cause) => {
-                debug!(target: log_target::CONNECTIONS, %node, %cause, "could not connect");
-                return shared.input(|machine, now| {
-                    if !machine.has_new_dial() {
-                        machine.on_dial_failed(now, cause);
-                    }
-                });
-            }
-        };
+        } = dialled;
+
         let asks_uptime = matches!(uptime, Some(Uptime::Unknown(_)));
         if let Some(Uptime::Unknown(reason)) = &uptime {
             warn!(
@@ -235,19 +272,27 @@ impl<R: Connect> NodeTask<R> {
                 "does not say how long it has been running, so it does not vote"
             );
         }
-        let open = Arc::new(Open(connection, cx.waker().clone()));
-        let (now, mut state) = (shared.runtime.now(), shared.lock());
+
+        // Declared before the lock is taken, so that an unwanted connection is dropped outside of
+        // it.
+        let open = Arc::new(Open {
+            connection,
+            reader: cx.waker().clone(),
+        });
+        let now = shared.runtime.now();
+        let mut state = shared.lock();
         if state.machine.has_new_dial() {
             return;
         }
-        let (Some(generation), Some(task)) = (
-            state.machine.on_dialled(now, uptime, resolved),
-            &mut state.task,
-        ) else {
+        let Some(generation) = state.machine.on_dialled(now, uptime, resolved) else {
             return;
         };
-        task.connections.push((generation, Arc::clone(&open)));
-        // These dials have had a reply, to `ROLE` or `CLUSTER SLOTS`. Others may succeed at a server that is frozen.
+        let Some(task) = &mut state.task else {
+            return;
+        };
+        task.add_connection(generation, Arc::clone(&open));
+        // These dials have had a reply, to `ROLE` or `CLUSTER SLOTS`. Others may succeed at a
+        // server that is frozen.
         if matches!(
             shared.endpoint,
             Endpoint::Sentinel(_) | Endpoint::Cluster(_, None)
@@ -256,27 +301,33 @@ impl<R: Connect> NodeTask<R> {
         }
         Shared::<R>::unlock(state, now);
         debug!(target: log_target::CONNECTIONS, %node, generation, "connected");
-        let uptime_from = asks_uptime.then(|| open.0.clone());
+
+        let uptime_from = asks_uptime.then(|| open.connection.clone());
         shared
             .tracking
             .set_timeout(shared.lock().machine.connect_timeout());
-        let tracking = dial::check_tracking(Arc::clone(&shared), open.0.clone());
+        let tracking = dial::check_tracking(Arc::clone(&shared), open.connection.clone());
         let server = dial::watch_uptime(shared, generation, uptime_from);
-        (self.watch, self.watched) = (Some(join(tracking, server).map(drop).boxed()), generation);
+        self.follow_up = Some(join(tracking, server).map(drop).boxed());
+        self.follow_up_generation = generation;
     }
 
+    /// Logs and carries out each output of the machine, without its lock.
     fn carry_out_all(&mut self) {
         loop {
             let Some(output) = self.shared.lock().machine.poll_output() else {
                 return;
             };
             log(&self.shared.name, &output);
+
             match output {
                 Output::Dial => self.dial = Some(Box::pin(dial::dial(Arc::clone(&self.shared)))),
                 Output::CancelDial => self.dial = None,
                 Output::Redirected => self.shared.reroute(),
                 Output::AskSentinels(reply_at) => {
-                    self.sentinels.iter_mut().for_each(|it| it.cover(reply_at))
+                    if let Some(sentinels) = &mut self.sentinels {
+                        sentinels.cover(reply_at);
+                    }
                 }
                 Output::WaitRefused(error) => {
                     if let Some(member) = self.sentinels.as_ref().and_then(|it| it.member.as_ref())
@@ -291,8 +342,8 @@ impl<R: Connect> NodeTask<R> {
                     }
                 }
                 Output::Close(generation) => self.close(generation),
-                // The watches of keys go on until `check_tracking` has compared their server with that of the next
-                // connection.
+                // The watches of keys go on until `check_tracking` has compared their server with
+                // that of the next connection.
                 Output::Left(_, Reason::Replaced | Reason::Stalled) => {}
                 // The next connection may lead to another server, so the watches end.
                 Output::Left(_, Reason::Broken(_)) | Output::Moved | Output::Failover { .. } => {
@@ -306,28 +357,39 @@ impl<R: Connect> NodeTask<R> {
         }
     }
 
+    /// Drops a connection, with the calls and queries that use it.
     fn close(&mut self, generation: u64) {
-        let _closed = self.shared.lock().task.as_mut().and_then(|task| {
-            self.calls.append(&mut task.new_calls);
-            task.connections
-                .extract_if(.., |open| open.0 == generation)
-                .next()
-        });
+        // The connection is dropped last, and outside of the lock, because that may run foreign
+        // code.
+        let _closed = match &mut self.shared.lock().task {
+            Some(task) => {
+                task.take_calls(&mut self.calls);
+                task.remove_connection(generation)
+            }
+            None => None,
+        };
+
         self.calls
             .retain(|(batch, _)| batch.generation != generation);
-        self.watch.take_if(|_| self.watched == generation);
+        if self.follow_up_generation == generation {
+            self.follow_up = None;
+        }
     }
 }
 
 impl<R: Connect> Drop for NodeTask<R> {
-    /// Resets the node, even if the runtime has stopped or has never run the task. A later request starts a new task.
+    /// Resets the node, even if the runtime has stopped or has never run the task. A later request
+    /// starts a new task.
     fn drop(&mut self) {
         let now = self.shared.runtime.now();
         let mut state = self.shared.lock();
         let task = state.task.take();
         state.machine.stop(now, &no_runtime());
         state.machine.take_replies(&mut self.replies);
-        drop((state, task));
+        drop(state);
+
+        // Dropping connections and delivering replies may run foreign code.
+        drop(task);
         for reply in mem::take(&mut self.replies) {
             deliver(now, reply);
         }
@@ -344,6 +406,7 @@ fn poll_some<T>(future: &mut Option<BoxFuture<'static, T>>, cx: &mut Context<'_>
     Some(output)
 }
 
+/// Logs an output of the machine. Of a series of redials, only the first is a warning.
 fn log(node: &str, output: &Output) {
     match output {
         Output::Left(generation, Reason::Broken(cause)) => {
@@ -426,35 +489,38 @@ impl<R: Connect> SentinelLink<R> {
         let Endpoint::Sentinel(sentinels) = &self.shared.endpoint else {
             return;
         };
-        if self
+        let member = self
             .member
-            .get_or_insert_with(|| sentinels.join(&self.shared.runtime))
-            .poll_change(cx.waker())
-            .is_ready()
-        {
-            self.take_view();
-            if self.member.is_none() {
-                cx.waker().wake_by_ref();
-            }
+            .get_or_insert_with(|| sentinels.join(&self.shared.runtime));
+        if member.poll_change(cx.waker()).is_pending() {
+            return;
+        }
+
+        self.take_view();
+        if self.member.is_none() {
+            // The group has ended. The next poll joins a new one.
+            cx.waker().wake_by_ref();
         }
     }
 
     /// Asks for evidence for a reply that was read at this time, or is expected then.
     pub(super) fn cover(&mut self, reply_at: Instant) {
-        self.member
-            .iter()
-            .for_each(|member| member.cover(self.shared.runtime.now(), reply_at));
+        if let Some(member) = &self.member {
+            member.cover(self.shared.runtime.now(), reply_at);
+        }
         // The queries of another node may have brought the evidence already.
         self.take_view();
     }
 
-    /// Notes the result of a dial. If the verdict changes because of it, the machine replaces that dial.
+    /// Notes the result of a dial. If the verdict changes because of it, the machine replaces that
+    /// dial.
     pub(super) fn on_dialled(&mut self, is_open: bool) {
         let verdict = self.shared.input(|machine, _| {
-            machine
-                .verdict()
-                .filter(|_| !machine.has_new_dial())
-                .cloned()
+            if machine.has_new_dial() {
+                // The result belongs to an earlier verdict.
+                return None;
+            }
+            machine.verdict().cloned()
         });
         if let (Some(Verdict::Primary(primary)), Some(member)) = (verdict, &self.member) {
             member.on_dialled(self.shared.runtime.now(), &primary, is_open);
@@ -462,12 +528,17 @@ impl<R: Connect> SentinelLink<R> {
         }
     }
 
+    /// Passes the present view of the sentinels to the machine.
     fn take_view(&mut self) {
         let Some(member) = &self.member else { return };
         let view = member.view(self.shared.runtime.now());
-        // Without a view, the group has run on a runtime that has stopped, and that `Runtime::here` cannot tell from this
-        // one. The terms of the next group cannot be compared with the earlier ones, so the node leaves its connections.
-        self.member.take_if(|_| view.is_none());
+
+        // Without a view, the group has run on a runtime that has stopped, and that `Runtime::here`
+        // cannot tell from this one. The terms of the next group cannot be compared with the
+        // earlier ones, so the node leaves its connections.
+        if view.is_none() {
+            self.member = None;
+        }
         let view = view.unwrap_or_else(|| View {
             term: u64::MAX,
             ..View::default()

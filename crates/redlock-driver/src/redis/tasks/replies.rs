@@ -1,4 +1,5 @@
-//! Lets a node's task take replies in order, and limits how many callers it wakes before other tasks get to run.
+//! Lets a node's task take replies in order, and limits how many callers it wakes before other
+//! tasks get to run.
 
 use std::future::ready;
 use std::task::{Context, Poll};
@@ -10,9 +11,10 @@ use crate::redis::rules::pipeline::MAX_BATCH;
 
 /// Counts the callers that one run of a node's task has woken.
 ///
-/// The commands that the first callers send next are written while the others are woken. So the server and the program
-/// work at the same time and not in turn. With 64 callers on one node, waking them all at once costs a fifth of the
-/// leases; on five nodes it costs nothing. To measure it, set [`SHARE`] to 1.
+/// The commands that the first callers send next are written while the others are woken. So the
+/// server and the program work at the same time and not in turn. With 64 callers on one node,
+/// waking them all at once costs a fifth of the leases; on five nodes it costs nothing. To measure
+/// it, set [`SHARE`] to 1.
 pub(super) struct WakeBudget {
     /// How many commands were unanswered on the connection.
     unanswered: usize,
@@ -23,8 +25,9 @@ pub(super) struct WakeBudget {
 }
 
 impl WakeBudget {
-    /// Wakes all callers at once, for a shard of a cluster: the other shards keep servers and program busy. With a share,
-    /// 64 callers on three shards need more than three times as many packets.
+    /// Wakes all callers at once, for a shard of a cluster: the other shards keep servers and
+    /// program busy. With a share, 64 callers on three shards need more than three times as many
+    /// packets.
     pub(super) const ALL: Self = Self::new(usize::MAX);
 
     pub(super) const fn new(unanswered: usize) -> Self {
@@ -36,7 +39,8 @@ impl WakeBudget {
         }
     }
 
-    /// Notes that a reply was delivered, and what [`ReplySink::on_reply`](crate::request::ReplySink) has returned.
+    /// Notes that a reply was delivered, and what
+    /// [`ReplySink::on_reply`](crate::request::ReplySink) has returned.
     #[inline]
     pub(super) const fn on_reply(&mut self, nodes: usize) {
         self.replies += 1;
@@ -48,8 +52,9 @@ impl WakeBudget {
 
     /// Whether other tasks are to run before more callers are woken.
     ///
-    /// A share of the callers keeps a server busy while the program prepares the next commands. A larger share makes
-    /// larger batches. With more nodes, the servers together have more to do for each caller, so the share grows.
+    /// A share of the callers keeps a server busy while the program prepares the next commands. A
+    /// larger share makes larger batches. With more nodes, the servers together have more to do for
+    /// each caller, so the share grows.
     #[inline]
     pub(super) const fn is_spent(&self) -> bool {
         let share = self.unanswered.saturating_mul(self.nodes) / SHARE;
@@ -65,22 +70,28 @@ pub(super) type BatchCall = BoxFuture<'static, RedisResult<Vec<Value>>>;
 
 /// Takes out the first call that has ended, with its result.
 ///
-/// Replies come in order, but may come between the polls of two calls. So if a later call has ended, those before it are
-/// polled again. Otherwise a delete that was sent again could count as answered before the acquire that it follows, and
-/// the acquire would seem to be refused.
+/// Replies come in order, but may come between the polls of two calls. So if a later call has
+/// ended, those before it are polled again. Otherwise a delete that was sent again could count as
+/// answered before the acquire that it follows, and the acquire would seem to be refused.
 pub(super) fn next_ended<K>(
     calls: &mut Vec<(K, BatchCall)>,
     cx: &mut Context<'_>,
 ) -> Option<(K, RedisResult<Vec<Value>>)> {
     let (mut at, mut result) = poll_first(calls, cx)?;
     while let Some((earlier, first)) = poll_first(calls.get_mut(..at)?, cx) {
+        // The later call has ended, and must not be polled again. Its result waits in its place.
         let (_, later) = calls.get_mut(at)?;
         *later = Box::pin(ready(result));
-        (at, result) = (earlier, first);
+
+        at = earlier;
+        result = first;
     }
-    Some((calls.remove(at).0, result))
+
+    let (key, _) = calls.remove(at);
+    Some((key, result))
 }
 
+/// Polls the calls in order until one has ended, and returns its index and result.
 fn poll_first<K>(
     calls: &mut [(K, BatchCall)],
     cx: &mut Context<'_>,

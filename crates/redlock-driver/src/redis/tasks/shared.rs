@@ -9,8 +9,9 @@ use std::time::Duration;
 use redlock_core::{Cause, CauseKind, Instant};
 
 use super::replies::BatchCall;
+use super::task_state::TaskState;
 use crate::redis::endpoint::Endpoint;
-use crate::redis::rules::pipeline::{Batch, BatchId, CallResult, Delivery};
+use crate::redis::rules::pipeline::{Batch, CallResult, Delivery};
 use crate::redis::rules::{MachineOptions, NodeMachine, ServerKind};
 use crate::redis::socket::{Connect, Connection as _};
 use crate::redis::tracking::TrackingConnection;
@@ -46,7 +47,8 @@ pub(super) struct ShardLink {
 
 /// Passes requests between the primaries of a cluster.
 pub(crate) trait Router: Send + Sync {
-    /// Takes the requests that belong to another primary from the node of this one. Called under no lock.
+    /// Takes the requests that belong to another primary from the node of this one. Called under no
+    /// lock.
     fn reroute(self: Arc<Self>, from: &Option<Arc<str>>);
 }
 
@@ -58,24 +60,6 @@ pub(super) struct ManagedState<C> {
     /// `None` while there is no task.
     pub(super) task: Option<TaskState<C>>,
 }
-
-/// What callers need of the task.
-pub(super) struct TaskState<C> {
-    /// The open connections, by their generations.
-    pub(super) connections: Vec<(u64, Arc<Open<C>>)>,
-    /// Calls that the task does not poll yet.
-    pub(super) new_calls: Vec<(BatchId, BatchCall)>,
-    /// How often the task has taken the new calls.
-    pub(super) polls: u64,
-    /// The task may have been woken for the replies to a call that it did not have yet.
-    pub(super) has_missed_call: bool,
-    pub(super) wakes_at: Option<Instant>,
-    /// `None` while the task runs or is woken already.
-    pub(super) waker: Option<Waker>,
-}
-
-/// A connection, and the waker of the task that reads its replies.
-pub(super) struct Open<C>(pub(super) C, pub(super) Waker);
 
 pub(super) type Sink = Arc<dyn ReplySink>;
 pub(super) type Locked<'a, R> = MutexGuard<'a, ManagedState<<R as Connect>::Connection>>;
@@ -131,7 +115,8 @@ impl<R: Connect> Shared<R> {
 
     /// Passes an input to the machine, with the time.
     pub(super) fn input<T>(&self, input: impl FnOnce(&mut NodeMachine<Sink>, Instant) -> T) -> T {
-        let (now, mut state) = (self.runtime.now(), self.lock());
+        let now = self.runtime.now();
+        let mut state = self.lock();
         let output = input(&mut state.machine, now);
         Self::unlock(state, now);
         output
@@ -153,13 +138,7 @@ impl<R: Connect> Shared<R> {
     pub(super) fn unlock(mut state: Locked<'_, R>, now: Instant) {
         let mut replies = VecDeque::new();
         state.machine.take_replies(&mut replies);
-        let is_asleep = state.task.as_ref().is_some_and(|task| task.waker.is_some());
-        let wakes = is_asleep && (state.is_dropped || state.needs_task());
-        let waker = state
-            .task
-            .as_mut()
-            .filter(|_| wakes)
-            .and_then(|task| task.waker.take());
+        let waker = state.take_waker_if_needed();
         drop(state);
         if let Some(waker) = waker {
             waker.wake();
@@ -169,8 +148,8 @@ impl<R: Connect> Shared<R> {
         }
     }
 
-    /// Writes the next batch on this thread. The first poll of a call gives the commands their place in the order of
-    /// the connection.
+    /// Writes the next batch on this thread. The first poll of a call gives the commands their
+    /// place in the order of the connection.
     pub(super) fn write<'a>(&'a self, mut state: Locked<'a, R>, now: Instant) -> Locked<'a, R> {
         let Some(Batch { id, commands }) = state.machine.poll_write(now) else {
             return state;
@@ -178,35 +157,38 @@ impl<R: Connect> Shared<R> {
         let Some(task) = &state.task else {
             return state;
         };
-        let Some((_, open)) = task.connections.iter().find(|open| open.0 == id.generation) else {
+        let Some(open) = task.connection(id.generation) else {
             return state;
         };
-        let (open, polls) = (Arc::clone(open), task.polls);
+        let polls_before = task.polls();
         drop(state);
-        let mut call: BatchCall = Box::pin(open.0.call_all(commands));
-        let polled = call.as_mut().poll(&mut Context::from_waker(&open.1));
+
+        // The replies are to wake the node's task, also if this is the thread of a caller.
+        let mut call: BatchCall = Box::pin(open.connection.call_all(commands));
+        let polled = call.as_mut().poll(&mut Context::from_waker(&open.reader));
         drop(open);
+
         let mut state = self.lock();
-        match (polled, state.machine.on_written(id), &mut state.task) {
-            (Poll::Pending, true, Some(task)) => {
-                task.new_calls.push((id, call));
-                task.has_missed_call |= task.polls != polls;
-                return state;
+        let awaits_replies = state.machine.on_written(id);
+        match polled {
+            Poll::Ready(values) => {
+                let result = CallResult {
+                    values,
+                    at_once: true,
+                };
+                state.machine.on_replies(now, id, result);
             }
-            (Poll::Ready(values), ..) => {
-                state.machine.on_replies(
-                    now,
-                    id,
-                    CallResult {
-                        values,
-                        at_once: true,
-                    },
-                );
+            Poll::Pending => {
+                if awaits_replies && let Some(task) = &mut state.task {
+                    task.add_call(id, call, polls_before);
+                    return state;
+                }
             }
-            (Poll::Pending, ..) => {}
         }
+
         // The lock is released first, because dropping a call may run foreign code.
-        drop((state, call));
+        drop(state);
+        drop(call);
         self.lock()
     }
 }
@@ -214,17 +196,38 @@ impl<R: Connect> Shared<R> {
 impl<C> ManagedState<C> {
     /// Whether there is work that neither a socket nor the timer wakes the task for.
     pub(super) fn needs_task(&self) -> bool {
-        let (machine, Some(task)) = (&self.machine, &self.task) else {
+        let Some(task) = &self.task else {
             return false;
         };
-        let is_earlier = machine
+        let machine = &self.machine;
+
+        let has_work = machine.can_write() || machine.has_output() || machine.is_closed();
+        if has_work || task.has_missed_call() {
+            return true;
+        }
+        machine
             .next_timeout()
-            .is_some_and(|next| task.wakes_at.is_none_or(|at| next < at));
-        machine.can_write()
-            || machine.has_output()
-            || machine.is_closed()
-            || task.has_missed_call
-            || is_earlier
+            .is_some_and(|next| task.would_wake_after(next))
+    }
+
+    /// Returns whether a task has to be started before a request can be sent.
+    #[inline]
+    pub(super) fn lacks_task(&self) -> bool {
+        self.task.is_none() && !self.machine.is_closed()
+    }
+
+    /// Takes the waker of the task, if that is asleep and has something to do.
+    #[inline]
+    fn take_waker_if_needed(&mut self) -> Option<Waker> {
+        if !self.task.as_ref()?.is_asleep() {
+            return None;
+        }
+
+        if self.is_dropped || self.needs_task() {
+            self.task.as_mut()?.take_waker()
+        } else {
+            None
+        }
     }
 }
 

@@ -17,10 +17,11 @@ use crate::redis::socket::Connection;
 use crate::request::{OpenReleases, Request, SendOptions};
 use crate::runtime::{AnyRuntime, OnDrop, Runtime as _, fork, lock, random_seed, timeout};
 
-/// Runs a [`NodeMachine`] on a user's connection: a connection manager, a cluster's connection, or anything else that
-/// is a [`Connection`].
+/// Runs a [`NodeMachine`] on a user's connection: a connection manager, a cluster's connection, or
+/// anything else that is a [`Connection`].
 ///
-/// The future of each request makes its own calls, because such a node also works without a runtime.
+/// The future of each request makes its own calls, because such a node also works without a
+/// runtime.
 pub(crate) struct UnmanagedConnection<C> {
     pub(crate) connection: C,
     /// `None` until the node belongs to a manager. Releases are sent again only then.
@@ -42,19 +43,21 @@ impl<C: Connection> UnmanagedConnection<C> {
         })
     }
 
-    /// Sends a request when the future is first polled, and resolves to the reply, however late. Dropping the future
-    /// gives up the reply, and not the request.
+    /// Sends a request when the future is first polled, and resolves to the reply, however late.
+    /// Dropping the future gives up the reply, and not the request.
     pub(crate) fn send(
         self: &Arc<Self>,
         request: &Request,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<C> {
-        let (this, request) = (Arc::clone(self), request.clone());
+        let this = Arc::clone(self);
+        let request = request.clone();
         async move {
             let (sender, reply) = oneshot::channel();
             let batch = this.input(|machine, now| {
                 machine.send(now, request, sender, SendOptions::default());
                 machine.poll_write(now)
             });
+
             // The reply may be that of a repetition, while this call still hangs.
             match select(pin!(this.execute(batch)), reply).await {
                 Either::Left(((), reply)) => reply.await.unwrap_or(Err(CLOSED)),
@@ -83,7 +86,10 @@ impl<C: Connection> UnmanagedConnection<C> {
     /// Writes a request, and again in each other syntax that the machine asks for.
     async fn execute(self: &Arc<Self>, mut batch: Option<Batch>) {
         while let Some(Batch { id, commands }) = batch {
+            // If the caller drops this future, the machine must learn that no reply will come.
             let abort = OnDrop::new(|| self.input(|machine, now| machine.on_aborted(now, id)));
+
+            // A connection that fails at the first poll has not taken the commands.
             let mut call = pin!(self.connection.call_all(commands));
             let result = match poll!(call.as_mut()) {
                 Poll::Ready(values) => CallResult {
@@ -96,6 +102,7 @@ impl<C: Connection> UnmanagedConnection<C> {
                 },
             };
             abort.disarm();
+
             batch = self.input(|machine, now| {
                 machine.on_replies(now, id, result);
                 machine.poll_write(now)
@@ -103,58 +110,65 @@ impl<C: Connection> UnmanagedConnection<C> {
         }
     }
 
-    /// Passes an input to the machine, delivers its replies, and starts a task for its next timeout.
+    /// Passes an input to the machine, delivers its replies, and starts a task for its next
+    /// timeout.
     fn input<T>(self: &Arc<Self>, input: impl FnOnce(&mut Machine, Instant) -> T) -> T {
         let now = self
             .runtime
             .as_ref()
             .map_or(Instant::EPOCH, AnyRuntime::now);
-        let (mut machine, mut replies) = (lock(&self.machine), VecDeque::new());
+        let mut machine = lock(&self.machine);
         let before = machine.next_timeout();
         let output = input(&mut machine, now);
+
         // A timeout that is long overdue has lost its task to a runtime that stopped.
-        let is_new =
-            |next: &Instant| before != Some(*next) || now.saturating_since(*next) > OVERDUE;
-        let timeout = machine.next_timeout().filter(is_new);
+        let needs_task = |next: &Instant| {
+            before != Some(*next) || now.saturating_since(*next) > TIMER_CHECK_INTERVAL
+        };
+        let timeout = machine.next_timeout().filter(needs_task);
+
+        let mut replies = VecDeque::new();
         machine.take_replies(&mut replies);
         drop(machine);
+
         for (sender, _, reply) in replies.into_iter().map(|reply| reply.into_parts()) {
             // The caller may have gone away.
             let _ = sender.send(reply);
         }
+
         if let (Some(at), Some(runtime)) = (timeout, &self.runtime) {
             Arc::clone(self).repeat_releases_at(runtime.clone(), at);
         }
         output
     }
 
+    /// Starts a task that waits for the machine's timeout at `at`, and sends the releases that are
+    /// due then.
     fn repeat_releases_at(self: Arc<Self>, runtime: AnyRuntime, at: Instant) {
         // Without a runtime, the next input tries again.
         let _ = fork::spawn(&runtime.clone(), async move {
             // The task ends soon after another has taken its place.
             while runtime.now() < at && lock(&self.machine).next_timeout() == Some(at) {
-                runtime
-                    .sleep_until(at.min(runtime.now().saturating_add(OVERDUE)))
-                    .await;
+                let check_at = runtime.now().saturating_add(TIMER_CHECK_INTERVAL);
+                runtime.sleep_until(at.min(check_at)).await;
             }
             let batches: Vec<_> = self.input(|machine, now| {
                 machine.handle_timeout(now);
                 std::iter::from_fn(|| machine.poll_write(now)).collect()
             });
+
             let calls = join_all(batches.into_iter().map(|batch| self.execute(Some(batch))));
-            timeout::timeout_at(
-                &runtime,
-                runtime.now().saturating_add(UNMANAGED_TIMEOUT),
-                calls,
-            )
-            .await;
+            let deadline = runtime.now().saturating_add(UNMANAGED_TIMEOUT);
+            timeout::timeout_at(&runtime, deadline, calls).await;
         });
     }
 }
 
 const CLOSED: Fault = Fault::Unknown(Cause::new(CauseKind::Closed));
 
-const OVERDUE: Duration = Duration::from_secs(1);
+/// How often a task checks whether its timeout is still the next one. A timeout that is overdue for
+/// longer has no task.
+const TIMER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -193,8 +207,8 @@ mod tests {
         assert_eq!(sent.await.unwrap(), Ok(Reply::Ok));
     }
 
-    /// Two shards of a cluster in turn, one of which takes no scripts. Neither gets a digest that only the other may
-    /// know.
+    /// Two shards of a cluster in turn, one of which takes no scripts. Neither gets a digest that
+    /// only the other may know.
     #[tokio::test(start_paused = true)]
     async fn servers_behind_the_connection_may_differ() {
         let (server, node) = connected().await;
@@ -227,7 +241,8 @@ mod tests {
         }
     }
 
-    /// The connection may have reconnected by itself. A proxy that closed it at the command would do so again.
+    /// The connection may have reconnected by itself. A proxy that closed it at the command would
+    /// do so again.
     #[tokio::test(start_paused = true)]
     async fn syntax_at_which_the_connection_broke_is_avoided() {
         let (server, node) = connected().await;

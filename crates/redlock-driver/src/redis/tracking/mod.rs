@@ -4,7 +4,7 @@
 //! its own, because some proxies close a connection at `HELLO` and `CLIENT`, which it needs.
 //!
 //! ```text
-//!   TrackedKey ──GET key──▶ TrackingConnection ──▶ server, which remembers the clients that have read a key
+//!   TrackedKey ──GET key──▶ TrackingConnection ──▶ server, which remembers the readers of a key
 //!   TrackedKey ◀─Changed─── Subscriber ◀── PushSender ◀── >invalidate [key]
 //! ```
 

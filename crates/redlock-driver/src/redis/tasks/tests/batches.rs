@@ -1,4 +1,5 @@
-//! Commands are written in batches and in order, and each gets a result, even when the connection breaks.
+//! Commands are written in batches and in order, and each gets a result, even when the connection
+//! breaks.
 
 use std::sync::Mutex;
 

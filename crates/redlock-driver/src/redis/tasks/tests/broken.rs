@@ -38,7 +38,8 @@ async fn delete_follows_its_acquire_on_a_retired_connection() {
     assert_eq!(server.calls(1), ["EVAL 01"]);
     let other = send(&node, &delete(2, 500)).await;
 
-    // The caller gets the reply of the current connection, where the other copy may have come first.
+    // The caller gets the reply of the current connection, where the other copy may have come
+    // first.
     server.reply(1, 0, Ok(Value::Int(0)));
     assert_eq!(
         deleted.await.unwrap(),
@@ -59,8 +60,8 @@ async fn delete_follows_its_acquire_on_a_retired_connection() {
     assert_eq!((server.dropped(), server.dialled()), (1, 2));
 }
 
-/// The replies to an acquire and an extension come together. The connection must stay until the extension, which the
-/// server has rejected in one syntax, has its reply in another.
+/// The replies to an acquire and an extension come together. The connection must stay until the
+/// extension, which the server has rejected in one syntax, has its reply in another.
 #[tokio::test(start_paused = true)]
 async fn command_is_sent_again_on_a_retired_connection() {
     let (server, node) = rig([]);
@@ -177,7 +178,8 @@ async fn unwritten_commands_of_a_broken_connection_go_to_the_next() {
             server.reply(1, number, Ok(Value::Okay));
             settle().await;
         }
-        // Commands that were still queued when the connection broke fail as not executed. No result is unknown.
+        // Commands that were still queued when the connection broke fail as not executed. No result
+        // is unknown.
         for sent in sent {
             let reply = sent.await.unwrap();
             assert!(

@@ -6,7 +6,8 @@ use super::*;
 use crate::api::manager::Manager;
 use crate::request::KeyState;
 
-/// Whether this is the command that tests an idle connection: a delete of a token that no lease has.
+/// Whether this is the command that tests an idle connection: a delete of a token that no lease
+/// has.
 fn is_test_command(call: &str) -> bool {
     call.ends_with(" 00")
 }
@@ -150,7 +151,8 @@ async fn connection_in_use_is_replaced_within_30_seconds() {
     assert_eq!(server.dialled(), 2);
 }
 
-/// The program and its runtime may be about to end. Then only a delete that is written at once reaches the server.
+/// The program and its runtime may be about to end. Then only a delete that is written at once
+/// reaches the server.
 #[tokio::test(start_paused = true)]
 async fn dropped_lease_does_not_wait_for_the_test() {
     let server = FakeServer::new([]);

@@ -43,7 +43,8 @@ async fn unanswered_commands_are_bounded() {
     );
     // Its first repetition finds no room either.
     settle().await;
-    // Written so far: the command of `prove`, the first one by itself, and then batches. The rest is queued.
+    // Written so far: the command of `prove`, the first one by itself, and then batches. The rest
+    // is queued.
     let written = server.calls(0).len();
     assert!(
         (2 + MAX_BATCH..MAX_UNANSWERED).contains(&written),

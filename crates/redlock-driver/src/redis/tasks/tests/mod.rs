@@ -1,4 +1,5 @@
-//! Tests of `ManagedConnection` against a fake server, in paused time. This file has what they share.
+//! Tests of `ManagedConnection` against a fake server, in paused time. This file has what they
+//! share.
 
 mod batches;
 mod broken;
@@ -58,8 +59,8 @@ fn rig_with(
 }
 
 impl ManagedConnection<FakeServer> {
-    /// Sends a request when the future is first polled, and resolves to the reply, however late. Dropping the future
-    /// cancels the request, which may be executed all the same.
+    /// Sends a request when the future is first polled, and resolves to the reply, however late.
+    /// Dropping the future cancels the request, which may be executed all the same.
     fn send_and_wait(
         self: &Arc<Self>,
         request: &Request,

@@ -8,8 +8,8 @@ use super::*;
 use crate::api::manager::Manager;
 use crate::runtime::Runtime as _;
 
-/// Replies to all commands that have arrived. The first connection leads to the server that has the key of the lease,
-/// and the others to one that does not.
+/// Replies to all commands that have arrived. The first connection leads to the server that has the
+/// key of the lease, and the others to one that does not.
 fn reply_to_all(server: &FakeServer, served: &mut [usize; 8]) {
     for (connection, served) in served.iter_mut().enumerate() {
         for call in server.calls(connection).into_iter().skip(*served) {

@@ -50,7 +50,8 @@ async fn replica_is_replaced_by_the_server_at_the_same_address() {
             (2, 0),
             "a reply is missing on the old one"
         );
-        // The server may still execute the acquire, so the delete is also sent on the old connection.
+        // The server may still execute the acquire, so the delete is also sent on the old
+        // connection.
         let delete = send(&node, &delete(1, 1_000_000)).await;
         assert_eq!(server.calls(0).last().unwrap(), "EVAL 01");
         assert_eq!(server.calls(1).last().unwrap(), "EVAL 01");
@@ -81,7 +82,8 @@ async fn lasting_replica_is_dialled_with_growing_pauses() {
     assert!((100..300).contains(&dialled), "{dialled} dials in a minute");
     assert_eq!(server.dropped(), dialled - 1);
 
-    // The server is promoted, and becomes a replica again much later. The first attempt follows at once again.
+    // The server is promoted, and becomes a replica again much later. The first attempt follows at
+    // once again.
     after(10_000).await;
     prove(&server, &node, server.dialled() - 1).await;
     let before = server.dialled();

@@ -61,8 +61,8 @@ async fn missing_acquire_script_is_not_sent_behind_its_delete() {
     assert_eq!(deleted.await.unwrap(), Ok(Reply::Int(0)));
 }
 
-/// The next acquire of the resource is sent before the server has replied that it does not have the script of the
-/// delete.
+/// The next acquire of the resource is sent before the server has replied that it does not have the
+/// script of the delete.
 #[tokio::test(start_paused = true)]
 async fn acquire_is_sent_again_behind_a_repeated_delete() {
     let second_key = || Value::Array(vec![Value::Int(2)]);

@@ -1,4 +1,5 @@
-//! Servers that accept scripts, servers that accept compare commands instead, and servers whose permissions change.
+//! Servers that accept scripts, servers that accept compare commands instead, and servers whose
+//! permissions change.
 
 use super::*;
 use crate::redis::testing::token;
@@ -66,8 +67,8 @@ impl Takes {
     }
 }
 
-/// Sends a command on this connection, to a server that accepts these syntaxes. Returns the result and the commands
-/// that the server has received.
+/// Sends a command on this connection, to a server that accepts these syntaxes. Returns the result
+/// and the commands that the server has received.
 async fn ask(
     (server, node): &(FakeServer, Arc<ManagedConnection<FakeServer>>),
     connection: usize,
