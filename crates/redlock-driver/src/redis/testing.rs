@@ -339,7 +339,7 @@ impl Connect for FakeServer {
             match &dial {
                 FakeDial::Accept => {}
                 FakeDial::AcceptAfter(span) | FakeDial::BreakAfter(span) => {
-                    tokio::time::sleep(*span).await
+                    tokio::time::sleep(*span).await;
                 }
                 FakeDial::Refuse => return Err(refused()),
                 FakeDial::RefuseAfter(span) => {

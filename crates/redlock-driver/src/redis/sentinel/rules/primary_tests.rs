@@ -496,3 +496,135 @@ fn majority_wins_against_a_later_primary_that_cannot_be_used() {
         uses(NEW)
     );
 }
+
+/// Returns until when the report of each sentinel covers replies.
+fn each_cover(view: &View) -> Vec<Option<Instant>> {
+    view.sentinels.iter().map(|(_, until)| *until).collect()
+}
+
+#[test]
+fn no_reply_is_covered_during_a_failover() {
+    let mut machine = agreed();
+    tell(&mut machine, 10, 0, (5, OLD, FailoverStage::Started));
+
+    let view = machine.update_view(at(10));
+    assert_eq!(view.vouched_until, None);
+    assert_eq!(each_cover(&view), [None, Some(at(50)), Some(at(50))]);
+    assert!(!view.is_complete);
+}
+
+#[test]
+fn report_of_a_failed_sentinel_covers_nothing() {
+    let mut machine = agreed();
+    fail(&mut machine, 0);
+
+    let view = machine.update_view(at(10));
+    assert_eq!(each_cover(&view), [None, Some(at(50)), Some(at(50))]);
+}
+
+#[test]
+fn report_with_another_primary_covers_replies_only_if_its_epoch_is_lower() {
+    for (epoch, until) in [(4, Some(at(60))), (5, None)] {
+        let mut machine = agreed();
+        let verdict = tell(&mut machine, 10, 0, (epoch, NEW, FailoverStage::None));
+        assert_eq!(verdict, uses(OLD));
+
+        let view = machine.update_view(at(10));
+        assert_eq!(each_cover(&view)[0], until);
+        assert_eq!(view.is_complete, until.is_some());
+    }
+}
+
+#[test]
+fn pending_sentinel_is_awaited_and_an_unknown_one_is_missing() {
+    for (url, is_pending) in [(&["a:1", "b:1", "c:1"][..], true), (&["a:1", "b:1"], false)] {
+        let mut machine = with_url(url);
+        tell(&mut machine, 0, 0, (5, OLD, FailoverStage::None));
+        tell(&mut machine, 0, 1, (5, OLD, FailoverStage::None));
+
+        let view = machine.update_view(at(0));
+        assert_eq!(view.is_complete, is_pending);
+        assert_eq!(view.vouched_until.is_none(), is_pending);
+    }
+}
+
+#[test]
+fn term_grows_once_with_each_failover_and_each_new_primary() {
+    let mut machine = agreed();
+    for (said, term) in [
+        ((5, OLD, FailoverStage::None), 0),
+        ((5, OLD, FailoverStage::Started), 1),
+        ((5, OLD, FailoverStage::Started), 1),
+        ((5, OLD, FailoverStage::None), 1),
+        ((6, NEW, FailoverStage::None), 2),
+    ] {
+        tell(&mut machine, 10, 0, said);
+        assert_eq!(machine.update_view(at(10)).term, term, "{said:?}");
+    }
+}
+
+#[test]
+fn failover_and_back_between_two_reports_begins_one_term() {
+    let mut machine = agreed();
+    for key in 0..3 {
+        let verdict = tell(&mut machine, 10, key, (7, OLD, FailoverStage::None));
+        assert_eq!(verdict, uses(OLD));
+        assert_eq!(machine.update_view(at(10)).term, 1);
+    }
+}
+
+#[test]
+fn failover_counts_unless_it_replaces_a_former_primary() {
+    for (epoch, port, expected) in [
+        (4, OLD, Verdict::Failover),
+        (5, NEW, Verdict::Failover),
+        (4, NEW, uses(OLD)),
+    ] {
+        let mut machine = agreed();
+        let verdict = tell(&mut machine, 10, 0, (epoch, port, FailoverStage::Started));
+        assert_eq!(verdict, expected, "{epoch}, {port}");
+    }
+}
+
+#[test]
+fn unreachable_primary_counts_as_a_failover_if_half_name_another() {
+    let mut machine = agreed();
+    machine.on_dialled(at(10), &primary(OLD), false);
+    let verdict = tell(&mut machine, 10, 0, (4, NEW, FailoverStage::None));
+    assert_eq!(verdict, uses(OLD));
+
+    fail(&mut machine, 1);
+    assert_eq!(decide(&mut machine, 10), Verdict::Failover);
+}
+
+#[test]
+fn primary_in_use_stays_in_a_tie() {
+    let mut machine = agreed();
+    fail(&mut machine, 2);
+    let verdict = tell(&mut machine, 10, 0, (5, NEW, FailoverStage::None));
+    assert_eq!(verdict, uses(OLD));
+}
+
+#[test]
+fn replicas_are_not_asked_only_if_their_list_is_refused() {
+    let mut machine = agreed();
+    assert_eq!(machine.update_view(at(0)).fallback, Fallback::Unknown);
+
+    let refused = SentinelReport {
+        replicas: Some(Err(Problem::ForbiddenCommand.cause())),
+        ..report((5, OLD, FailoverStage::None))
+    };
+    machine.on_report(at(0), 0, at(0), without_listing(refused));
+    assert_eq!(machine.update_view(at(0)).fallback, Fallback::Forbidden);
+}
+
+#[test]
+fn sentinel_that_is_back_is_asked_for_the_replies_that_wait() {
+    let mut machine = reaching_only(ALONE);
+    fail(&mut machine, 0);
+    machine.cover(at(200), at(200));
+
+    machine.on_opened(0, at(100), Duration::ZERO);
+    machine.on_report(at(210), 0, at(100), ALONE.reply());
+    assert_eq!(machine.next_query(0, true), Some(at(210)));
+}

@@ -5,6 +5,8 @@
 //! *failed*. Its *peers* are the other sentinels that it lists.
 
 mod sentinel;
+#[cfg(test)]
+mod tests;
 
 use std::cmp;
 use std::collections::BTreeSet;

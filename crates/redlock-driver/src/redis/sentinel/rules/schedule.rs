@@ -110,3 +110,83 @@ const BUSY_QUERY_INTERVAL: Duration = COVER_WINDOW.saturating_sub(REPLY_MARGIN);
 
 /// How much longer than a sentinel the primary may take to reply, without needing a further query.
 pub(crate) const REPLY_MARGIN: Duration = Duration::from_millis(20);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INTERVAL: Duration = Duration::from_secs(1);
+
+    fn at(millis: u64) -> Instant {
+        Instant::from_epoch(Duration::from_millis(millis))
+    }
+
+    fn asked_at(millis: u64) -> Schedule {
+        let mut schedule = Schedule::default();
+        schedule.on_asked(at(millis));
+        schedule
+    }
+
+    #[test]
+    fn first_query_is_due_at_once_and_the_next_after_the_interval() {
+        assert_eq!(Schedule::default().next(INTERVAL), at(0));
+        assert_eq!(asked_at(100).next(INTERVAL), at(1_100));
+    }
+
+    #[test]
+    fn reply_needs_another_query_only_if_it_is_read_over_50_ms_after_the_last() {
+        for (read_at, next) in [(100, 1_100), (150, 1_100), (151, 151), (400, 400)] {
+            let mut schedule = asked_at(100);
+            schedule.cover(at(read_at), at(read_at));
+            assert_eq!(schedule.next(INTERVAL), at(next), "read at {read_at}");
+        }
+    }
+
+    #[test]
+    fn query_for_an_expected_reply_is_paced_and_late_enough_to_cover_it() {
+        for (expected_at, next) in [(151, 130), (180, 130), (400, 350)] {
+            let mut schedule = asked_at(100);
+            schedule.cover(at(110), at(expected_at));
+            assert_eq!(schedule.next(INTERVAL), at(next), "{expected_at}");
+        }
+    }
+
+    #[test]
+    fn queries_go_on_until_the_latest_expected_reply_is_covered() {
+        let mut schedule = asked_at(100);
+        schedule.cover(at(100), at(210));
+        schedule.cover(at(100), at(160));
+
+        for now in [130, 160] {
+            assert_eq!(schedule.next(INTERVAL), at(now));
+            schedule.on_asked(at(now));
+        }
+        assert_eq!(schedule.next(INTERVAL), at(1_160));
+    }
+
+    #[test]
+    fn planned_query_is_never_postponed() {
+        let mut schedule = asked_at(100);
+        schedule.ask_at(at(5_000));
+        assert_eq!(schedule.next(INTERVAL), at(1_100));
+
+        schedule.ask_at(at(200));
+        schedule.ask_at(at(300));
+        assert_eq!(schedule.next(INTERVAL), at(200));
+    }
+
+    #[test]
+    fn query_on_a_replaced_connection_covers_nothing() {
+        let mut schedule = asked_at(200);
+        schedule.on_opened(at(100));
+        schedule.cover(at(210), at(210));
+        assert_eq!(schedule.next(INTERVAL), at(210));
+    }
+
+    #[test]
+    fn distant_sentinel_may_have_more_queries_in_flight() {
+        for (round_trip, queries) in [(0, 2), (30, 3), (31, 4), (300, 12)] {
+            assert_eq!(max_queries(Duration::from_millis(round_trip)), queries);
+        }
+    }
+}
