@@ -1,7 +1,7 @@
 //! Commands in RESP, the protocol of Redis.
 //!
-//! The `redis` crate's `Cmd` encodes them too. With it, 64 callers get 16 % fewer leases on one node and 5 % fewer on
-//! five. To measure that, use it in [`PackedPipeline::push`].
+//! The `redis` crate's `Cmd` encodes them too. With it, 64 callers get 16 % fewer leases on one
+//! node and 5 % fewer on five. To measure that, use it in [`PackedPipeline::push`].
 
 use std::fmt;
 
@@ -49,7 +49,8 @@ impl PackedPipeline {
         }
     }
 
-    /// Appends a command that begins with these words. The caller adds `more` of them with [`word`](Self::word).
+    /// Appends a command that begins with these words. The caller adds `more` of them with
+    /// [`word`](Self::word).
     #[inline]
     pub(crate) fn push<const N: usize>(&mut self, words: [&[u8]; N], more: usize) {
         self.count += 1;
@@ -146,16 +147,17 @@ fn take_head(rest: &mut &[u8]) -> Option<usize> {
 
 /// A number in decimal digits.
 pub(crate) struct Decimal {
-    digits: [u8; Self::MOST],
+    digits: [u8; Self::MAX_DIGITS],
     begin: usize,
 }
 
 impl Decimal {
     /// As many as the largest number has.
-    const MOST: usize = 20;
+    const MAX_DIGITS: usize = 20;
 
     pub(crate) fn of(mut number: u64) -> Self {
-        let (mut digits, mut begin) = ([b'0'; Self::MOST], Self::MOST);
+        let mut digits = [b'0'; Self::MAX_DIGITS];
+        let mut begin = Self::MAX_DIGITS;
         for (at, digit) in digits.iter_mut().enumerate().rev() {
             *digit += (number % 10) as u8;
             number /= 10;

@@ -17,7 +17,8 @@ use super::url::{client_at, is_tls, node_name};
 use crate::redis::codec;
 use crate::redis::socket::{Connect, PushSender, Route};
 
-/// One server: its address, and perhaps providers of credentials and certificates. Clones share their state.
+/// One server: its address, and perhaps providers of credentials and certificates. Clones share
+/// their state.
 #[derive(Clone)]
 pub(crate) struct Server {
     client: Client,
@@ -64,8 +65,8 @@ impl Server {
         }
     }
 
-    /// Makes the server that a cluster or a sentinel has announced, with the same settings and credentials. Its
-    /// certificate may be for `host`, or for one of `names`.
+    /// Makes the server that a cluster or a sentinel has announced, with the same settings and
+    /// credentials. Its certificate may be for `host`, or for one of `names`.
     pub(in crate::redis) fn announced<'a>(
         &self,
         host: &str,
@@ -74,9 +75,11 @@ impl Server {
     ) -> Result<Self, Cause> {
         let client =
             client_at(&self.client, host.to_owned(), port).map_err(|error| self.explain(&error))?;
-        let other_names = self
-            .other_names
-            .for_host(host, names.into_iter().filter(|_| is_tls(&self.client)));
+        if !is_tls(&self.client) {
+            return Ok(self.at(client));
+        }
+
+        let other_names = self.other_names.for_host(host, names);
         Ok(Self {
             other_names,
             ..self.at(client)
@@ -106,6 +109,8 @@ impl Server {
     ) -> Result<R::Connection, Cause> {
         let mut result = self.connect_once(runtime, attempt, pushes).await;
 
+        // If DNS has answered for only one of IPv4 and IPv6, the last addresses of the other may
+        // work.
         if let Err(cause) = &result
             && cause.kind() == CauseKind::Unreachable
             && let Some(retry) = attempt.retry_with_omitted()
@@ -119,6 +124,7 @@ impl Server {
         result
     }
 
+    /// Connects without a retry. An error names the step that has failed.
     async fn connect_once<R: Connect>(
         &self,
         runtime: &R,
@@ -126,32 +132,51 @@ impl Server {
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
         let path = attempt.begin(runtime, node_name(&self.client), is_tls(&self.client));
-        let steps = async {
-            let addresses = self.look_up(runtime, attempt, &path).await?;
-            path.wait_for_turn(runtime, addresses.as_deref().unwrap_or_default())
-                .await;
-            let (client, no_credentials) = self.ask_providers(runtime, attempt, &path).await?;
-            path.reach(runtime.now(), addresses.as_ref().map(|_| ConnectStep::Tcp));
-            let (clock, reported) = (runtime.clone(), path.clone());
-            let report = move |step| reported.reach(clock.now(), Some(step));
-            let route = addresses
-                .map(|addresses| Route::new(addresses, pushes.cloned()).reporting_to(report));
-            let opened = self.open(runtime, &client, route.as_ref(), pushes).await;
-            // If the server refuses the previous credentials, the provider is what needs repair.
-            opened.map_err(|cause| {
-                no_credentials
-                    .filter(|_| cause.problem() == Problem::WrongPassword)
-                    .unwrap_or(cause)
-            })
-        };
+        let steps = self.run_steps(runtime, attempt, &path, pushes);
         let connection = without_panic(Box::pin(steps))
             .await
             .map_err(|cause| self.explain_step(cause, path.fail()))?;
+
         path.reach(runtime.now(), Some(ConnectStep::Reply));
         Ok(connection)
     }
 
-    /// Returns the addresses of the host. `None` for a Unix socket, and if the runtime looks hosts up while it connects.
+    /// Resolves the host, asks the providers, and opens the connection. Records each step in
+    /// `path`.
+    async fn run_steps<R: Connect>(
+        &self,
+        runtime: &R,
+        attempt: &Attempt,
+        path: &Path,
+        pushes: Option<&PushSender>,
+    ) -> Result<R::Connection, Cause> {
+        let addresses = self.look_up(runtime, attempt, path).await?;
+        path.wait_for_turn(runtime, addresses.as_deref().unwrap_or_default())
+            .await;
+        let (client, provider_failure) = self.ask_providers(runtime, attempt, path).await?;
+
+        // Without addresses, the runtime connects in its own way, and reports no steps.
+        let route = if let Some(addresses) = addresses {
+            path.reach(runtime.now(), Some(ConnectStep::Tcp));
+            let clock = runtime.clone();
+            let path = path.clone();
+            let report = move |step| path.reach(clock.now(), Some(step));
+            Some(Route::new(addresses, pushes.cloned()).reporting_to(report))
+        } else {
+            path.reach(runtime.now(), None);
+            None
+        };
+
+        let opened = self.open(runtime, &client, route.as_ref(), pushes).await;
+        opened.map_err(|cause| match provider_failure {
+            // If the server refuses the previous credentials, the provider is what needs repair.
+            Some(failure) if cause.problem() == Problem::WrongPassword => failure,
+            _ => cause,
+        })
+    }
+
+    /// Returns the addresses of the host. `None` for a Unix socket, and if the runtime looks hosts
+    /// up while it connects.
     async fn look_up(
         &self,
         runtime: &impl Connect,
@@ -164,6 +189,7 @@ impl Server {
         let Some(look_up) = runtime.look_up_host(address.0) else {
             return Ok(None);
         };
+
         path.reach(runtime.now(), Some(ConnectStep::LookUp));
         let resolved = self
             .resolver
@@ -172,18 +198,21 @@ impl Server {
         Ok(Some(attempt.on_resolved(resolved, address)))
     }
 
-    /// Returns the client with the current credentials and certificates. If it has the previous credentials, returns why.
+    /// Returns the client with the current credentials and certificates. If it has the previous
+    /// credentials, returns why.
     async fn ask_providers(
         &self,
         runtime: &impl Connect,
         attempt: &Attempt,
         path: &Path,
     ) -> Result<(Cow<'_, Client>, Option<Cause>), Cause> {
-        let (mut client, mut no_credentials) = (Cow::Borrowed(&self.client), None);
+        let mut client = Cow::Borrowed(&self.client);
+        let mut no_credentials = None;
         if let Some(login) = &self.login {
             path.reach(runtime.now(), Some(ConnectStep::Provider));
             let (with_login, failure) = login.client(runtime, attempt.deadline, &client).await?;
-            (client, no_credentials) = (Cow::Owned(with_login), failure);
+            client = Cow::Owned(with_login);
+            no_credentials = failure;
         }
         #[cfg(feature = "certificates")]
         if let Some(certificates) = &self.certificates {
@@ -197,6 +226,7 @@ impl Server {
         Ok((client, no_credentials))
     }
 
+    /// Opens a connection with any of the names that the server's certificate may be for.
     async fn open<R: Connect>(
         &self,
         runtime: &R,
@@ -206,15 +236,17 @@ impl Server {
     ) -> Result<R::Connection, Cause> {
         let attempt = |name| Box::pin(open_as(runtime, client, name, route, pushes)) as _;
         let others = self.other_names.all();
+
         match self.other_names.connect(node_name(client), attempt).await {
             Ok(Some(connection)) => Ok(connection),
             Ok(None) => Err(Cause::described(
                 CauseKind::Rejected,
                 "this runtime's connections do not receive push messages",
             )),
-            Err(error) if is_for_another_name(&error) && !others.is_empty() => Err(self
-                .explain(&error)
-                .and(format!(" (also allowed: {})", others.join(", ")))),
+            Err(error) if is_for_another_name(&error) && !others.is_empty() => {
+                let allowed = format!(" (also allowed: {})", others.join(", "));
+                Err(self.explain(&error).and(allowed))
+            }
             Err(error) => Err(self.explain(&error)),
         }
     }
@@ -234,7 +266,8 @@ impl Server {
         }
     }
 
-    /// Converts the error of a query while connecting. A missing login gets the kind that it has for the command of a lease.
+    /// Converts the error of a query while connecting. A missing login gets the kind that it has
+    /// for the command of a lease.
     pub(in crate::redis) fn explain_reply(&self, error: RedisError) -> Cause {
         if error.code() == Some("NOAUTH") {
             codec::query_cause(error)
@@ -245,8 +278,8 @@ impl Server {
 
     /// Converts an error of the attempt to connect, without the password.
     pub(in crate::redis) fn explain(&self, error: &RedisError) -> Cause {
-        let said = self.login.as_ref().and_then(|login| login.password());
-        let password = said.as_deref().or_else(|| {
+        let provided = self.login.as_ref().and_then(|login| login.password());
+        let password = provided.as_deref().or_else(|| {
             self.client
                 .get_connection_info()
                 .redis_settings()
@@ -279,7 +312,8 @@ impl fmt::Debug for Server {
     }
 }
 
-/// Opens a connection to the server of `client`. Its certificate must be for `name`, or without that for its host.
+/// Opens a connection to the server of `client`. Its certificate must be for `name`, or without
+/// that for its host.
 async fn open_as<R: Connect>(
     runtime: &R,
     client: &Client,
@@ -289,6 +323,7 @@ async fn open_as<R: Connect>(
 ) -> RedisResult<Option<R::Connection>> {
     let mut client = Cow::Borrowed(client);
     if pushes.is_some() {
+        // Only RESP3 has push messages.
         let info = client.get_connection_info().clone();
         let settings = info
             .redis_settings()
@@ -296,14 +331,15 @@ async fn open_as<R: Connect>(
             .set_protocol(redis::ProtocolVersion::RESP3);
         client = Cow::Owned(Client::open(info.set_redis_settings(settings))?);
     }
+
+    // The `redis` crate checks the certificate against the client's host. So the client gets `name`
+    // as its host, and the connection goes via the real one.
     let mut via = None;
     if let (Some(name), ConnectionAddr::TcpTls { host, port, .. }) =
         (name, client.get_connection_info().addr())
     {
-        (via, client) = (
-            Some(host.clone()),
-            Cow::Owned(client_at(&client, name.to_owned(), *port)?),
-        );
+        via = Some(host.clone());
+        client = Cow::Owned(client_at(&client, name.to_owned(), *port)?);
     }
     match (route, via, pushes) {
         (Some(route), ..) => runtime

@@ -14,36 +14,39 @@ use crate::runtime::Runtime;
 /// The most commands that are in flight on one connection at any time.
 pub const MAX_UNANSWERED: usize = 4 * ROOM_FOR_ACQUIRES;
 
-/// The most commands in flight behind which an acquire is still sent. Extensions and deletes have more room.
+/// The most commands in flight behind which an acquire is still sent. Extensions and deletes have
+/// more room.
 pub(crate) const ROOM_FOR_ACQUIRES: usize = 4_096;
 
 /// A runtime that can connect to a Redis server, so that nodes can be named by URL.
 ///
-/// Where smol's reactor runs, each method can call the function of its name in `smol_io` (feature `smol-io`). For a stream
-/// with tokio's traits, `happy_eyeballs` tries the addresses of a host, and `handshake` does the Redis handshake. Any
-/// connection of the `redis` crate can be wrapped as an `AioConnection`. Open it with `dial_settings()`, to which
-/// `connect_listening` adds `set_push_sender`, and `connect_via` adds `set_dns_resolver`.
+/// Where smol's reactor runs, each method can call the function of its name in `smol_io` (feature
+/// `smol-io`). For a stream with tokio's traits, `happy_eyeballs` tries the addresses of a host,
+/// and `handshake` does the Redis handshake. Any connection of the `redis` crate can be wrapped as
+/// an `AioConnection`. Open it with `dial_settings()`, to which `connect_listening` adds
+/// `set_push_sender`, and `connect_via` adds `set_dns_resolver`.
 pub trait Connect: Runtime {
     /// The connection that [`connect`](Self::connect) opens.
     type Connection: Connection;
 
-    /// Opens one connection and does the handshake. It needs no timeout and must not retry: the caller does
-    /// both. Dropping the future cancels the attempt.
+    /// Opens one connection and does the handshake. It needs no timeout and must not retry: the
+    /// caller does both. Dropping the future cancels the attempt.
     ///
-    /// The connection must have no response timeout either, and must never repeat a command by itself. Its
-    /// buffer must have room for [`MAX_UNANSWERED`] commands: commands that wait for room overtake each
-    /// other, and the `redis` crate's default is 50. So configure a connection of that crate with
-    /// `set_response_timeout(None)` and `set_pipeline_buffer_size(MAX_UNANSWERED)`.
+    /// The connection must have no response timeout either, and must never repeat a command by
+    /// itself. Its buffer must have room for [`MAX_UNANSWERED`] commands: commands that wait for
+    /// room overtake each other, and the `redis` crate's default is 50. So configure a connection
+    /// of that crate with `set_response_timeout(None)` and
+    /// `set_pipeline_buffer_size(MAX_UNANSWERED)`.
     fn connect(
         &self,
         client: &redis::Client,
     ) -> impl Future<Output = redis::RedisResult<Self::Connection>> + Send + 'static;
 
-    /// Opens a connection like [`connect`](Self::connect) that also passes the server's push messages to
-    /// `pushes`. The client's settings ask for RESP3.
+    /// Opens a connection like [`connect`](Self::connect) that also passes the server's push
+    /// messages to `pushes`. The client's settings ask for RESP3.
     ///
-    /// These messages wake callers that wait for a lease. The method is optional: the provided one returns
-    /// `None`, and callers then retry after a delay.
+    /// These messages wake callers that wait for a lease. The method is optional: the provided one
+    /// returns `None`, and callers then retry after a delay.
     fn connect_listening(
         &self,
         _client: &redis::Client,
@@ -52,12 +55,13 @@ pub trait Connect: Runtime {
         std::future::ready(Ok(None))
     }
 
-    /// Opens a TLS connection to `host`, and checks that the server's certificate is for the host of `client`. The port
-    /// and all other settings are those of `client`. With `pushes`, it also does what
-    /// [`connect_listening`](Self::connect_listening) does.
+    /// Opens a TLS connection to `host`, and checks that the server's certificate is for the host
+    /// of `client`. The port and all other settings are those of `client`. With `pushes`, it also
+    /// does what [`connect_listening`](Self::connect_listening) does.
     ///
-    /// Clusters and sentinels name their servers by addresses, which few certificates have. The method is optional: the
-    /// provided one returns `None`, and a certificate must then be for the host that the cluster or sentinel names.
+    /// Clusters and sentinels name their servers by addresses, which few certificates have. The
+    /// method is optional: the provided one returns `None`, and a certificate must then be for the
+    /// host that the cluster or sentinel names.
     fn connect_via(
         &self,
         _client: &redis::Client,
@@ -67,15 +71,16 @@ pub trait Connect: Runtime {
         std::future::ready(Ok(None))
     }
 
-    /// Returns a future that asks the system for the addresses of `host`. With one, all connections over TCP are opened by
-    /// [`connect_route`](Self::connect_route). For the adapters of this workspace, and not part of the API.
+    /// Returns a future that asks the system for the addresses of `host`. With one, all connections
+    /// over TCP are opened by [`connect_route`](Self::connect_route). For the adapters of this
+    /// workspace, and not part of the API.
     #[doc(hidden)]
     fn look_up_host(&self, _host: &str) -> Option<LookUp> {
         None
     }
 
-    /// Opens a connection to one of the addresses of `route`, with the settings of `client`, and reports its steps. For the
-    /// adapters of this workspace, and not part of the API.
+    /// Opens a connection to one of the addresses of `route`, with the settings of `client`, and
+    /// reports its steps. For the adapters of this workspace, and not part of the API.
     #[doc(hidden)]
     fn connect_route(
         &self,
@@ -89,24 +94,25 @@ pub trait Connect: Runtime {
 /// One connection, shared by all clones of the value.
 ///
 /// The server executes the commands in the order in which the futures of [`call`](Self::call) and
-/// [`call_all`](Self::call_all) are first polled. Some connections, such as one to a cluster, cannot promise
-/// this order. Leases stay safe on them, but a key may remain until it expires.
+/// [`call_all`](Self::call_all) are first polled. Some connections, such as one to a cluster,
+/// cannot promise this order. Leases stay safe on them, but a key may remain until it expires.
 #[diagnostic::on_unimplemented(
     note = "wrap an async connection of version 1 of `redis` with `AioConnection::from`"
 )]
 pub trait Connection: Clone + Send + Sync + 'static {
-    /// Sends one command and waits for its reply. A server's error may be returned as `Err` or inside the
-    /// `Ok`. If the future is dropped, the server may or may not execute the command.
+    /// Sends one command and waits for its reply. A server's error may be returned as `Err` or
+    /// inside the `Ok`. If the future is dropped, the server may or may not execute the command.
     fn call(
         &self,
         command: redis::Cmd,
     ) -> impl Future<Output = redis::RedisResult<redis::Value>> + Send + 'static;
 
-    /// Sends several commands in order, and returns their replies in the same order. A server's error is one of
-    /// the replies. An `Err` concerns all commands: any of them may have been executed or not.
+    /// Sends several commands in order, and returns their replies in the same order. A server's
+    /// error is one of the replies. An `Err` concerns all commands: any of them may have been
+    /// executed or not.
     ///
-    /// A connection should write all commands at once, because that makes many leases cheap. The provided method
-    /// uses [`call`](Self::call) for each command.
+    /// A connection should write all commands at once, because that makes many leases cheap. The
+    /// provided method uses [`call`](Self::call) for each command.
     fn call_all(
         &self,
         commands: PackedPipeline,
@@ -151,9 +157,8 @@ impl AnyConnection {
         &self,
         command: &redis::Cmd,
     ) -> redis::RedisResult<T> {
-        Ok(redis::from_redis_value(
-            self.0.call(command.clone()).await?.extract_error()?,
-        )?)
+        let reply = self.0.call(command.clone()).await?;
+        Ok(redis::from_redis_value(reply.extract_error()?)?)
     }
 
     /// Sends `command key arguments` for each key, all at once, and converts the replies.
@@ -163,22 +168,21 @@ impl AnyConnection {
         keys: &[&str],
         arguments: &[&str],
     ) -> redis::RedisResult<Vec<redis::RedisResult<T>>> {
+        if keys.is_empty() {
+            return Ok(Vec::new());
+        }
+
         let mut commands = PackedPipeline::with_capacity(keys.len());
         for key in keys {
             commands.push([command.as_bytes(), key.as_bytes()], arguments.len());
-            arguments
-                .iter()
-                .for_each(|argument| commands.word(argument.as_bytes()));
+            for argument in arguments {
+                commands.word(argument.as_bytes());
+            }
         }
-        let replies = if keys.is_empty() {
-            Vec::new()
-        } else {
-            self.0.call_all(commands).await?
-        };
-        Ok(replies
-            .into_iter()
-            .map(|reply| Ok(redis::from_redis_value(reply.extract_error()?)?))
-            .collect())
+
+        let replies = self.0.call_all(commands).await?;
+        let convert = |reply: redis::Value| Ok(redis::from_redis_value(reply.extract_error()?)?);
+        Ok(replies.into_iter().map(convert).collect())
     }
 }
 
@@ -214,10 +218,12 @@ impl<C: Connection> ErasedConnection for C {
     }
 }
 
-/// Any cloneable asynchronous connection of the `redis` crate, for [`Node::connection`](crate::Node::connection).
+/// Any cloneable asynchronous connection of the `redis` crate, for
+/// [`Node::connection`](crate::Node::connection).
 ///
-/// The connection must not repeat commands by itself: for a cluster, set `retries(0)`. To keep commands in order under
-/// load, set its buffer to `redlock_driver::MAX_UNANSWERED` commands; the default of 50 is too small.
+/// The connection must not repeat commands by itself: for a cluster, set `retries(0)`. To keep
+/// commands in order under load, set its buffer to `redlock_driver::MAX_UNANSWERED` commands; the
+/// default of 50 is too small.
 #[cfg(feature = "aio")]
 #[derive(Clone, Debug)]
 pub struct AioConnection<C>(C);
@@ -273,8 +279,9 @@ impl PushSender {
         Self(Arc::new(take))
     }
 
-    /// Passes on one message. Call it in the order in which the server sent the messages. If a connection notices
-    /// that it is closed, it passes on a [`PushKind::Disconnection`](redis::PushKind::Disconnection).
+    /// Passes on one message. Call it in the order in which the server sent the messages. If a
+    /// connection notices that it is closed, it passes on a
+    /// [`PushKind::Disconnection`](redis::PushKind::Disconnection).
     pub fn push(&self, message: PushInfo) {
         (self.0)(message);
     }

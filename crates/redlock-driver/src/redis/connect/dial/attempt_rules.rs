@@ -1,9 +1,13 @@
-//! Records the steps of a dial's attempts, and decides which attempts are worth their cost. Does no I/O.
+//! Records the steps of a dial's attempts, and decides which attempts are worth their cost. Does no
+//! I/O.
 //!
-//! A TCP handshake or a login costs a server little, so another attempt follows each second. A TLS handshake costs it
-//! milliseconds, even if the client has given up. If hundreds of clients began one each second, a server that is behind
-//! would never catch up. A provider of credentials may be as expensive. So an attempt that has reached one of these is
-//! kept, and the next one to the same addresses follows after 5 s, then 10 s.
+//! A TCP handshake or a login costs a server little, so another attempt follows each second. A TLS
+//! handshake costs it milliseconds, even if the client has given up. If hundreds of clients began
+//! one each second, a server that is behind would never catch up. A provider of credentials may be
+//! as expensive. So an attempt that has reached one of these is kept, and the next one to the same
+//! addresses follows after 5 s, then 10 s.
+//!
+//! A *path* is the part of an attempt that connects to one server. On a cluster, there are several.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -19,8 +23,12 @@ use crate::runtime::lock;
 #[derive(Clone, Default)]
 pub(crate) struct Progress(Arc<Mutex<Vec<PathState>>>);
 
-/// The number of an attempt, and of one of its paths.
-pub(super) type PathId = (u32, usize);
+/// Identifies a path within its dial.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct PathId {
+    attempt: u32,
+    number: usize,
+}
 
 struct PathState {
     id: PathId,
@@ -28,8 +36,10 @@ struct PathState {
     is_tls: bool,
     /// Set when the path is allowed to connect to them.
     addresses: Option<Vec<SocketAddr>>,
-    /// Each step with its beginning. A runtime of the user's reports no steps.
-    steps: Vec<(Option<ConnectStep>, Instant)>,
+    /// `None` before the first step, and while a runtime connects that reports no steps.
+    step: Option<ConnectStep>,
+    step_began_at: Instant,
+    finished: Steps,
 }
 
 /// The steps of an attempt with their times, in order.
@@ -44,9 +54,8 @@ impl Progress {
 
     /// Returns the cause of a timeout, with the furthest step that an attempt has reached.
     pub(crate) fn explain(&self, problem: Problem) -> Cause {
-        problem
-            .cause()
-            .waiting_for(lock(&self.0).iter().filter_map(|path| path.last().0).max())
+        let furthest = furthest_step(&lock(&self.0));
+        problem.cause().waiting_for(furthest)
     }
 
     /// Returns the cause when no connection was opened in time.
@@ -57,23 +66,19 @@ impl Progress {
     /// Returns the steps of the attempt that has come furthest. Its last one counts until `now`.
     pub(crate) fn steps(&self, now: Instant) -> Steps {
         let paths = lock(&self.0);
-        let Some(path) = paths.iter().rev().max_by_key(|path| path.last().0) else {
+        let furthest = furthest_step(&paths);
+        let Some(path) = paths.iter().find(|path| path.step == furthest) else {
             return Steps::default();
         };
-        let ends = path
-            .steps
-            .iter()
-            .skip(1)
-            .map(|(_, since)| *since)
-            .chain([now]);
-        let times = path.steps.iter().zip(ends);
-        Steps(
-            times
-                .filter_map(|((step, since), end)| Some(((*step)?, end.saturating_since(*since))))
-                .collect(),
-        )
+
+        let mut steps = path.finished.clone();
+        if let Some(step) = path.step {
+            steps.push(step, path.time_in_step(now));
+        }
+        steps
     }
 
+    /// Adds a path of this attempt to a server.
     pub(super) fn begin(
         &self,
         now: Instant,
@@ -82,27 +87,41 @@ impl Progress {
         is_tls: bool,
     ) -> PathId {
         let mut paths = lock(&self.0);
-        let id = (attempt, paths.last().map_or(0, |path| path.id.1 + 1));
+        let number = paths.last().map_or(0, |path| path.id.number + 1);
+        let id = PathId { attempt, number };
+
         paths.push(PathState {
             id,
             server,
             is_tls,
             addresses: None,
-            steps: vec![(None, now)],
+            step: None,
+            step_began_at: now,
+            finished: Steps::default(),
         });
         id
     }
 
+    /// Notes that a path begins this step, unless it is in that step already.
     pub(super) fn reach(&self, id: PathId, now: Instant, step: Option<ConnectStep>) {
-        if let Some(path) = lock(&self.0)
-            .iter_mut()
-            .find(|path| path.id == id && path.last().0 != step)
-        {
-            path.steps.push((step, now));
+        let mut paths = lock(&self.0);
+        let Some(path) = paths.iter_mut().find(|path| path.id == id) else {
+            return;
+        };
+        if path.step == step {
+            return;
         }
+
+        if let Some(finished) = path.step {
+            let time = path.time_in_step(now);
+            path.finished.push(finished, time);
+        }
+        path.step = step;
+        path.step_began_at = now;
     }
 
-    /// Lets a path go on to these addresses, or returns when it may.
+    /// Lets a path go on to these addresses and returns `None`, or returns until when it has to
+    /// wait for other attempts to the same addresses.
     pub(super) fn take_turn(
         &self,
         id: PathId,
@@ -111,72 +130,89 @@ impl Progress {
     ) -> Option<Instant> {
         let mut paths = lock(&self.0);
         let own = paths.iter().position(|path| path.id == id)?;
-        let is_same = |other: &&PathState| {
-            // A resolver may change the order of its answer each time.
-            let is_known = |known: &Vec<_>| addresses.iter().all(|address| known.contains(address));
-            other.id.0 != id.0
-                && other.server == paths[own].server
-                && other.addresses.as_ref().is_some_and(is_known)
-        };
-        let others = || paths.iter().filter(is_same);
-        let pause = match others().filter(|other| other.is_costly()).count() {
+        let server = &paths[own].server;
+        let others = paths
+            .iter()
+            .filter(|other| other.id.attempt != id.attempt && other.leads_to(server, addresses));
+
+        // The pause doubles with each costly attempt that is still running.
+        let pause = match others.clone().filter(|other| other.is_costly()).count() {
             0 => CONNECT_TIMEOUT,
             costly => backoff::BACKGROUND.saturating_mul(1 << (costly - 1).min(8)),
         };
-        let turn = others()
-            .map(|other| other.last().1.saturating_add(pause))
-            .max()
-            .filter(|turn| now < *turn);
-        if turn.is_none() {
-            paths[own].addresses = Some(addresses.to_vec());
+
+        if let Some(last_progress) = others.map(|other| other.step_began_at).max() {
+            let turn = last_progress.saturating_add(pause);
+            if now < turn {
+                return Some(turn);
+            }
         }
-        turn
+
+        paths[own].addresses = Some(addresses.to_vec());
+        None
     }
 
-    /// Whether a further attempt goes on when the next one begins. Forgets it otherwise.
-    pub(super) fn keep(&self, attempt: u32, now: Instant) -> bool {
-        let mut paths = lock(&self.0);
-        let is_moving = |path: &PathState| {
-            path.is_connected() && now.saturating_since(path.last().1) < CONNECT_TIMEOUT
-        };
-        let keeps = paths
-            .iter()
-            .any(|path| path.id.0 == attempt && (path.is_costly() || is_moving(path)));
-        paths.retain(|path| keeps || path.id.0 != attempt);
-        keeps
+    /// Returns whether a further attempt is to go on when the next one begins.
+    pub(super) fn is_worth_keeping(&self, attempt: u32, now: Instant) -> bool {
+        let paths = lock(&self.0);
+        let mut of_attempt = paths.iter().filter(|path| path.id.attempt == attempt);
+        of_attempt.any(|path| path.is_costly() || path.is_making_progress(now))
     }
 
-    /// Forgets an attempt that has failed. Returns whether a server has accepted the connection of another one.
-    pub(super) fn has_other_connected(&self, failed: u32) -> bool {
-        let mut paths = lock(&self.0);
-        paths.retain(|path| path.id.0 != failed);
-        paths.iter().any(PathState::is_connected)
+    /// Returns whether a server has accepted the connection of any attempt.
+    pub(super) fn has_connected(&self) -> bool {
+        lock(&self.0).iter().any(PathState::is_connected)
     }
 
+    pub(super) fn forget_attempt(&self, attempt: u32) {
+        lock(&self.0).retain(|path| path.id.attempt != attempt);
+    }
+
+    /// Removes a path, and returns the step that it has reached.
     pub(super) fn forget_path(&self, id: PathId) -> Option<ConnectStep> {
-        lock(&self.0)
-            .extract_if(.., |path| path.id == id)
-            .last()?
-            .last()
-            .0
+        let mut paths = lock(&self.0);
+        let index = paths.iter().position(|path| path.id == id)?;
+        paths.remove(index).step
     }
 }
 
+fn furthest_step(paths: &[PathState]) -> Option<ConnectStep> {
+    paths.iter().filter_map(|path| path.step).max()
+}
+
 impl PathState {
-    fn last(&self) -> (Option<ConnectStep>, Instant) {
-        self.steps.last().copied().unwrap_or((None, Instant::EPOCH))
+    const fn time_in_step(&self, now: Instant) -> Duration {
+        now.saturating_since(self.step_began_at)
+    }
+
+    /// Returns whether it connects to this server, at all of these addresses.
+    fn leads_to(&self, server: &str, addresses: &[SocketAddr]) -> bool {
+        let Some(own) = &self.addresses else {
+            return false;
+        };
+
+        // A resolver may change the order of its answer each time.
+        *self.server == *server && addresses.iter().all(|address| own.contains(address))
     }
 
     fn is_connected(&self) -> bool {
-        self.last().0 > Some(ConnectStep::Tcp)
+        self.step.is_some_and(|step| step > ConnectStep::Tcp)
     }
 
+    fn is_making_progress(&self, now: Instant) -> bool {
+        self.is_connected() && self.time_in_step(now) < CONNECT_TIMEOUT
+    }
+
+    /// Returns whether it is asking a provider, or has begun a TLS handshake.
     fn is_costly(&self) -> bool {
-        self.last().0 == Some(ConnectStep::Provider) || (self.is_tls && self.is_connected())
+        self.step == Some(ConnectStep::Provider) || (self.is_tls && self.is_connected())
     }
 }
 
 impl Steps {
+    fn push(&mut self, step: ConnectStep, time: Duration) {
+        self.0.push((step, time));
+    }
     pub(crate) fn total(&self) -> Duration {
         self.0.iter().map(|(_, time)| *time).sum()
     }

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-/// Returns a random pause after this many failures in a row, from zero up to [`ceiling`] or `longest`. It is random
-/// so that processes that lost a server at the same time do not reconnect at the same time.
+/// Returns a random pause after this many failures in a row, from zero up to [`ceiling`] or
+/// `longest`. It is random so that processes that lost a server at the same time do not reconnect
+/// at the same time.
 pub(crate) fn pause(failures: u32, longest: Duration, random: u64) -> Duration {
     part_of(ceiling(failures).min(longest), random)
 }
@@ -13,7 +14,7 @@ fn ceiling(failures: u32) -> Duration {
     let doubled = 1_u32
         .checked_shl(failures.saturating_sub(1))
         .unwrap_or(u32::MAX);
-    SHORTEST.saturating_mul(doubled)
+    FIRST_CEILING.saturating_mul(doubled)
 }
 
 /// Scales `random` from the range of `u64` to the range from zero to `ceiling`.
@@ -23,10 +24,10 @@ fn part_of(ceiling: Duration, random: u64) -> Duration {
     Duration::from_nanos(u64::try_from(part).unwrap_or(nanos))
 }
 
-const SHORTEST: Duration = Duration::from_millis(50);
+const FIRST_CEILING: Duration = Duration::from_millis(50);
 
-/// The longest pause before a connection that leases need. With the default `retry_delay`, a lease asks again within
-/// 300 ms, so it finds a server that is back within a second.
+/// The longest pause before a connection that leases need. With the default `retry_delay`, a lease
+/// asks again within 300 ms, so it finds a server that is back within a second.
 pub(crate) const NEEDED: Duration = Duration::from_millis(500);
 
 /// The longest pause before something that no caller waits for.
@@ -41,7 +42,7 @@ mod tests {
         let ceilings =
             [1, 2, 3, 7, 8, 32, 33, u32::MAX].map(|it| ceiling(it).min(BACKGROUND).as_millis());
         assert_eq!(ceilings, [50, 100, 200, 3_200, 5_000, 5_000, 5_000, 5_000]);
-        assert_eq!(ceiling(0), SHORTEST);
+        assert_eq!(ceiling(0), FIRST_CEILING);
     }
 
     #[test]

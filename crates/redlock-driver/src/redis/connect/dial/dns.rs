@@ -1,7 +1,8 @@
 //! Looks up the addresses of hosts, and keeps the last answer for a time when DNS gives none.
 //!
-//! The error of a look-up does not tell an outage from a name that is gone: with `hosts: dns files` in `nsswitch.conf`,
-//! both are `EAI_NONAME`. So all errors count alike, and only an answer replaces an answer.
+//! The error of a look-up does not tell an outage from a name that is gone: with `hosts: dns files`
+//! in `nsswitch.conf`, both are `EAI_NONAME`. So all errors count alike, and only an answer
+//! replaces an answer.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -22,8 +23,8 @@ use crate::runtime::{Runtime, lock, timeout};
 
 /// The DNS look-ups of one node. For the crates of this workspace, and not part of the API.
 ///
-/// Each connection begins with a look-up. All callers share the one that is running for a host, and it goes on when they
-/// stop waiting.
+/// Each connection begins with a look-up. All callers share the one that is running for a host, and
+/// it goes on when they stop waiting.
 #[derive(Debug, Default)]
 pub struct Resolver(Mutex<BTreeMap<String, Arc<Mutex<Host>>>>);
 
@@ -32,28 +33,36 @@ pub struct Resolver(Mutex<BTreeMap<String, Arc<Mutex<Host>>>>);
 pub struct Resolved {
     /// The addresses to connect to.
     pub addresses: Vec<SocketAddr>,
-    /// Why the look-up has no answer. The addresses are then those of the last answer, and may lead to another server.
+    /// Why the look-up has no answer. The addresses are then those of the last answer, and may lead
+    /// to another server.
     pub failure: Option<Cause>,
     host: Arc<Mutex<Host>>,
 }
 
 #[derive(Default)]
 struct Host {
-    running: Option<(Instant, SharedLookUp)>,
+    running: Option<RunningLookUp>,
     addresses: KnownAddresses,
-    /// Until when DNS counts as slow. Otherwise each dial to a server that is restarting would first wait for it.
+    /// Until when DNS counts as slow. Otherwise each dial to a server that is restarting would
+    /// first wait for it.
     slow_until: Instant,
     /// Until when an answer that was slow is used without another look-up.
     cached_until: Instant,
     has_warned: bool,
 }
 
+#[derive(Clone)]
+struct RunningLookUp {
+    began_at: Instant,
+    answer: SharedLookUp,
+}
+
 type SharedLookUp = Shared<BoxFuture<'static, Answer>>;
 type Answer = Result<Vec<SocketAddr>, Cause>;
 
 impl Resolver {
-    /// Returns the addresses of `name` with `port`. With `may_fall_back`, these are the last ones if the look-up fails or
-    /// takes more than [`CONNECT_TIMEOUT`].
+    /// Returns the addresses of `name` with `port`. With `may_fall_back`, these are the last ones
+    /// if the look-up fails or takes more than [`CONNECT_TIMEOUT`].
     ///
     /// # Errors
     /// The cause of the failure, unless the last addresses are returned.
@@ -87,7 +96,7 @@ impl Resolver {
 
     fn host(&self, name: &str) -> Arc<Mutex<Host>> {
         let mut hosts = lock(&self.0);
-        if hosts.len() >= MOST_HOSTS {
+        if hosts.len() >= MAX_HOSTS {
             // A host with a connection or a dial stays.
             hosts.retain(|_, host| Arc::strong_count(host) > 1);
         }
@@ -131,8 +140,10 @@ impl Resolved {
         Self::fallback(self.host, name_and_port, cause)
     }
 
+    /// Returns the last addresses of a host, because of this failure. Warns once in each outage.
     fn fallback(host: Arc<Mutex<Host>>, (name, port): (&str, u16), cause: Cause) -> Self {
-        if !mem::replace(&mut lock(&host).has_warned, true) {
+        let had_warned = mem::replace(&mut lock(&host).has_warned, true);
+        if !had_warned {
             warn!(
                 target: log_target::DNS, host = %name, %cause,
                 "the DNS look-up has no answer: using the last addresses"
@@ -168,51 +179,50 @@ fn with_port(mut addresses: Vec<SocketAddr>, port: u16) -> Vec<SocketAddr> {
     addresses
 }
 
-/// Waits for the look-up that is running, or else for `look_up`.
+/// Waits for the look-up that is running, or else for `look_up`. If the caller can fall back to the
+/// last addresses, gives up when that is late.
 async fn ask(
     runtime: &impl Runtime,
     host: &Mutex<Host>,
     look_up: LookUp,
     may_fall_back: bool,
 ) -> Answer {
-    // A look-up may have ended long ago, without a caller. Its answer serves only as the last one.
-    let earlier = lock(host).running.clone();
-    if let Some((_, earlier)) = earlier
-        && let Some(answer) = earlier.clone().now_or_never()
-    {
-        lock(host).on_end(&earlier, &answer);
-    }
+    collect_abandoned(host);
+
     let now = runtime.now();
-    let (look_up, late_at, give_up_at) = {
+    let mut give_up_at = None;
+    let running = {
         let mut host = lock(host);
         if now < host.cached_until && host.has_answer() {
             return Ok(host.addresses.last_answer().to_vec());
         }
 
-        // A shared future that has panicked would panic for each later caller.
-        let new = || (now, without_panic(look_up.map(to_answer)).boxed().shared());
-        let (begun, look_up) = host.running.get_or_insert_with(new).clone();
-        let late_at = begun.saturating_add(CONNECT_TIMEOUT);
-        let give_up_at = if now < host.slow_until { now } else { late_at };
-        (
-            look_up,
-            late_at,
-            (may_fall_back && host.has_answer()).then_some(give_up_at),
-        )
+        let running = host.join_or_start(now, look_up);
+        if may_fall_back && host.has_answer() {
+            let is_slow = now < host.slow_until;
+            give_up_at = Some(if is_slow { now } else { running.late_at() });
+        }
+        running
     };
+
     let answer = match give_up_at {
-        Some(deadline) => timeout::timeout_at(runtime, deadline, look_up.clone()).await,
-        None => Some(look_up.clone().await),
+        Some(deadline) => timeout::timeout_at(runtime, deadline, running.answer.clone()).await,
+        None => Some(running.answer.clone().await),
     };
-    let (now, mut host) = (runtime.now(), lock(host));
-    if now >= late_at {
-        host.slow_until = now.saturating_add(backoff::BACKGROUND);
-    } else if answer.is_some() {
-        host.slow_until = now;
+
+    let now = runtime.now();
+    lock(host).on_waited(now, &running, answer)
+}
+
+/// Ends a look-up that has got its answer after all callers gave up. That may be long ago, so the
+/// answer serves only as the last one.
+fn collect_abandoned(host: &Mutex<Host>) {
+    let Some(running) = lock(host).running.clone() else {
+        return;
+    };
+    if let Some(answer) = running.answer.clone().now_or_never() {
+        lock(host).on_end(&running.answer, &answer);
     }
-    let answer = answer.ok_or_else(|| no_connection().waiting_for(Some(ConnectStep::LookUp)))?;
-    host.on_end(&look_up, &answer);
-    answer.inspect(|_| host.cached_until = host.slow_until)
 }
 
 fn to_answer(result: io::Result<Vec<SocketAddr>>) -> Answer {
@@ -225,7 +235,48 @@ fn to_answer(result: io::Result<Vec<SocketAddr>>) -> Answer {
     Err(cause.with_step(Some(ConnectStep::LookUp)))
 }
 
+impl RunningLookUp {
+    const fn late_at(&self) -> Instant {
+        self.began_at.saturating_add(CONNECT_TIMEOUT)
+    }
+}
+
 impl Host {
+    /// Returns the look-up that is running. If there is none, `look_up` becomes it.
+    fn join_or_start(&mut self, now: Instant, look_up: LookUp) -> RunningLookUp {
+        let start = || RunningLookUp {
+            began_at: now,
+            // A shared future that has panicked would panic for each later caller.
+            answer: without_panic(look_up.map(to_answer)).boxed().shared(),
+        };
+        self.running.get_or_insert_with(start).clone()
+    }
+
+    /// Notes whether DNS is slow, and returns the result of a caller. `answer` is `None` if that
+    /// caller has given up.
+    fn on_waited(
+        &mut self,
+        now: Instant,
+        look_up: &RunningLookUp,
+        answer: Option<Answer>,
+    ) -> Answer {
+        if now >= look_up.late_at() {
+            self.slow_until = now.saturating_add(backoff::BACKGROUND);
+        } else if answer.is_some() {
+            self.slow_until = now;
+        }
+
+        let Some(answer) = answer else {
+            return Err(no_connection().waiting_for(Some(ConnectStep::LookUp)));
+        };
+        self.on_end(&look_up.answer, &answer);
+
+        // Addresses are cached only while DNS is slow.
+        if answer.is_ok() {
+            self.cached_until = self.slow_until;
+        }
+        answer
+    }
     fn has_answer(&self) -> bool {
         !self.addresses.last_answer().is_empty()
     }
@@ -234,9 +285,10 @@ impl Host {
         self.addresses.for_fallback() != self.addresses.last_answer()
     }
 
+    /// Stores the addresses that a look-up has brought, once.
     fn on_end(&mut self, look_up: &SharedLookUp, answer: &Answer) {
         // Of the callers that share a look-up, a slow one must not undo the answer of a later one.
-        let ended = self.running.take_if(|(_, running)| running.ptr_eq(look_up));
+        let ended = self.running.take_if(|it| it.answer.ptr_eq(look_up));
         if ended.is_none() {
             return;
         }
@@ -257,4 +309,4 @@ impl fmt::Debug for Host {
 }
 
 /// For how many hosts addresses are kept.
-const MOST_HOSTS: usize = 1_024;
+const MAX_HOSTS: usize = 1_024;

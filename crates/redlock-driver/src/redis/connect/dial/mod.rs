@@ -1,6 +1,7 @@
 //! Decides when an attempt to connect begins and ends, and tells which of its steps is late.
 //!
-//! A *dial* is all that is done to get one connection. It has one attempt, and further ones beside it while that hangs.
+//! A *dial* is all that is done to get one connection. It has one attempt, and further ones beside
+//! it while that hangs.
 
 mod address_rules;
 mod attempt_rules;
@@ -10,8 +11,9 @@ mod dns;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -48,8 +50,9 @@ impl Attempt {
         }
     }
 
-    /// Returns the same attempt for one server. With `may_fall_back`, it uses the last addresses if DNS gives no answer. The
-    /// caller must then check [`resolved`](Self::resolved) before it trusts the server.
+    /// Returns the same attempt for one server. With `may_fall_back`, it uses the last addresses if
+    /// DNS gives no answer. The caller must then check [`resolved`](Self::resolved) before it
+    /// trusts the server.
     pub(in crate::redis) fn with_fallback(&self, may_fall_back: bool) -> Self {
         Self {
             may_fall_back,
@@ -121,19 +124,18 @@ impl Path {
         self.progress.reach(self.id, now, step);
     }
 
-    /// Waits while another attempt of the dial is connecting to the same addresses, and is not late yet.
+    /// Waits while another attempt of the dial is connecting to the same addresses, and is not late
+    /// yet.
     pub(in crate::redis) async fn wait_for_turn(
         &self,
         runtime: &impl Runtime,
         addresses: &[SocketAddr],
     ) {
         while let Some(turn) = self.progress.take_turn(self.id, runtime.now(), addresses) {
-            // The other attempt may end before `turn`, so this one checks again after each `CONNECT_TIMEOUT`.
-            timeout::sleep_until(
-                runtime,
-                turn.min(runtime.now().saturating_add(CONNECT_TIMEOUT)),
-            )
-            .await;
+            // The other attempt may end before `turn`, so this one checks again after each
+            // `CONNECT_TIMEOUT`.
+            let check_at = runtime.now().saturating_add(CONNECT_TIMEOUT);
+            timeout::sleep_until(runtime, turn.min(check_at)).await;
         }
     }
 
@@ -143,12 +145,12 @@ impl Path {
     }
 }
 
-/// Dials for `limit`, and at least for [`DIAL_TIMEOUT`]. Returns the result of the first attempt that succeeds, or the
-/// error of one that fails while no other has reached its server.
+/// Dials for `limit`, and at least for [`DIAL_TIMEOUT`]. Returns the result of the first attempt
+/// that succeeds, or the error of one that fails while no other has reached its server.
 ///
-/// The first attempt may take all the time. After each [`CONNECT_TIMEOUT`] another one begins beside it, because the
-/// packets of the first may have been lost, or its server replaced. [`Progress`] decides whether that one may go to the
-/// server, and for how long it is kept.
+/// The first attempt may take all the time. After each [`CONNECT_TIMEOUT`] another one begins
+/// beside it, because the packets of the first may have been lost, or its server replaced.
+/// [`Progress`] decides whether that one may go to the server, and for how long it is kept.
 pub(crate) async fn within<T, F: Future<Output = Result<T, Cause>>>(
     runtime: &impl Runtime,
     limit: Duration,
@@ -157,40 +159,78 @@ pub(crate) async fn within<T, F: Future<Output = Result<T, Cause>>>(
 ) -> Result<T, Cause> {
     let deadline = runtime.now().saturating_add(limit.max(DIAL_TIMEOUT));
     let mut running = Vec::new();
-    for number in (0..).take_while(|_| runtime.now() < deadline) {
-        running.retain(|(other, _)| *other == 0 || progress.keep(*other, runtime.now()));
-        running.push((
+    let mut number = 0;
+
+    while runtime.now() < deadline {
+        drop_stalled(runtime, progress, &mut running);
+
+        let attempt = Attempt {
             number,
-            Box::pin(connect(Attempt {
-                number,
-                is_retry: number > 0,
-                progress: progress.clone(),
-                ..Attempt::until(deadline)
-            })),
-        ));
-        let next = runtime.now().saturating_add(CONNECT_TIMEOUT).min(deadline);
-        let ended = poll_fn(|cx| {
-            let mut at = 0;
-            while let Some((number, attempt)) = running.get_mut(at) {
-                match attempt.as_mut().poll(cx) {
-                    Poll::Pending => at += 1,
-                    Poll::Ready(Err(_)) if progress.has_other_connected(*number) => {
-                        drop(running.remove(at));
-                    }
-                    Poll::Ready(result) => return Poll::Ready(result),
-                }
-            }
-            Poll::Pending
-        });
-        if let Some(result) = timeout::timeout_at(runtime, next, ended).await {
+            is_retry: number > 0,
+            progress: progress.clone(),
+            ..Attempt::until(deadline)
+        };
+        let future = Box::pin(connect(attempt));
+        running.push(RunningAttempt { number, future });
+        number += 1;
+
+        let next_start = runtime.now().saturating_add(CONNECT_TIMEOUT).min(deadline);
+        let ended = poll_fn(|cx| poll_attempts(progress, &mut running, cx));
+        if let Some(result) = timeout::timeout_at(runtime, next_start, ended).await {
             return result;
         }
     }
+
     Err(progress.no_connection())
 }
 
-/// Turns a panic in a step of connecting into its failure. A user's code runs in these steps, and its panic must not end
-/// the task, which has other connections.
+struct RunningAttempt<F> {
+    number: u32,
+    future: Pin<Box<F>>,
+}
+
+/// Drops the attempts that are not worth keeping beside the next one. The first always stays.
+fn drop_stalled<F>(
+    runtime: &impl Runtime,
+    progress: &Progress,
+    running: &mut Vec<RunningAttempt<F>>,
+) {
+    running.retain(|attempt| {
+        let is_kept =
+            attempt.number == 0 || progress.is_worth_keeping(attempt.number, runtime.now());
+        if !is_kept {
+            progress.forget_attempt(attempt.number);
+        }
+        is_kept
+    });
+}
+
+/// Returns the result of the first attempt that ends. A failure is ignored if a server has accepted
+/// the connection of another attempt, which may still succeed.
+fn poll_attempts<T, F: Future<Output = Result<T, Cause>>>(
+    progress: &Progress,
+    running: &mut Vec<RunningAttempt<F>>,
+    cx: &mut Context<'_>,
+) -> Poll<Result<T, Cause>> {
+    let mut index = 0;
+    while let Some(attempt) = running.get_mut(index) {
+        match attempt.future.as_mut().poll(cx) {
+            Poll::Pending => index += 1,
+            Poll::Ready(Ok(connection)) => return Poll::Ready(Ok(connection)),
+            Poll::Ready(Err(cause)) => {
+                progress.forget_attempt(attempt.number);
+                if !progress.has_connected() {
+                    return Poll::Ready(Err(cause));
+                }
+                running.remove(index);
+            }
+        }
+    }
+    Poll::Pending
+}
+
+/// Turns a panic in a step of connecting into its failure. A user's code runs in these steps, and
+/// its panic must not end the task, which has other connections.
 pub(super) async fn without_panic<T>(
     step: impl Future<Output = Result<T, Cause>>,
 ) -> Result<T, Cause> {
@@ -205,8 +245,8 @@ pub(crate) fn no_connection() -> Cause {
     Problem::NoConnection.cause()
 }
 
-/// After this time a step of connecting is late. Callers stop waiting for the dial then, unless their operation timeout
-/// is longer, but the dial goes on.
+/// After this time a step of connecting is late. Callers stop waiting for the dial then, unless
+/// their operation timeout is longer, but the dial goes on.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// After this time an attempt to connect counts as dead, whichever step it has reached.

@@ -182,7 +182,8 @@ async fn each_caller_gets_its_own_reply_on_several_threads() {
     }
 }
 
-/// One caller gets the last reply in the moment in which another one sends: one of them must continue to read.
+/// One caller gets the last reply in the moment in which another one sends: one of them must
+/// continue to read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn call_sent_during_the_last_reply_is_answered() {
     let (connection, mut server) = connection(1_000);
