@@ -210,10 +210,8 @@ mod tests {
             pipeline.get_packed_pipeline()
         );
         assert_eq!(batch.as_bytes(), pipeline.get_packed_pipeline());
-        assert!(
-            PackedPipeline::default().is_empty()
-                && PackedPipeline::default().to_pipeline().is_empty()
-        );
+        assert!(PackedPipeline::default().is_empty());
+        assert!(PackedPipeline::default().to_pipeline().is_empty());
     }
 
     #[test]

@@ -265,8 +265,9 @@ mod tests {
                 .await
                 .map_err(|error| error.kind());
             let after = server.now().since_epoch().as_millis();
+            assert_eq!(found, expected, "{attempts:?}: {found:?}, {after}");
             assert!(
-                found == expected && (millis..=millis + 5).contains(&after),
+                (millis..=millis + 5).contains(&after),
                 "{attempts:?}: {found:?}, {after}"
             );
         }

@@ -228,7 +228,8 @@ async fn late_connection_ends_the_watches_and_may_finish() {
     assert!(tracking.watch(&"k".into()).is_none());
     server.reply(0, 0, okay());
     tokio::time::sleep(Duration::from_millis(1)).await;
-    assert!(tracking.connection().is_some() && tracking.watch(&"k".into()).is_some());
+    assert!(tracking.connection().is_some());
+    assert!(tracking.watch(&"k".into()).is_some());
 }
 
 #[tokio::test(start_paused = true)]
@@ -334,7 +335,8 @@ async fn watches_are_bounded() {
     assert!(tracking.watch(&"k".into()).is_none());
     drop(watches);
     let state = crate::runtime::lock(&tracking.state);
-    assert!(!state.is_watched() && state.all_subscribers().is_empty());
+    assert!(!state.is_watched());
+    assert!(state.all_subscribers().is_empty());
 }
 
 #[test]

@@ -51,6 +51,7 @@ mod tests {
         assert_eq!(part_of(ceiling, 0), Duration::ZERO);
         assert_eq!(part_of(ceiling, 1 << 63), Duration::from_millis(100));
         let longest = part_of(ceiling, u64::MAX);
-        assert!(longest <= ceiling && longest > Duration::from_millis(199));
+        assert!(longest <= ceiling);
+        assert!(longest > Duration::from_millis(199));
     }
 }

@@ -333,10 +333,8 @@ mod tests {
             ("redis+sentinel://:hunter2@a/m/x", "Invalid database number"),
         ] {
             let text = describe(url);
-            assert!(
-                text.contains(expected) && !text.contains("hunter2"),
-                "{url}: {text}"
-            );
+            assert!(text.contains(expected), "{url}: {text}");
+            assert!(!text.contains("hunter2"), "{url}: {text}");
         }
     }
 }

@@ -296,10 +296,8 @@ mod tests {
         let error = parse_url("rediss://:hunter2@redis-a:6380")
             .unwrap_err()
             .to_string();
-        assert!(
-            error.contains("rediss://redis-a:6380") && error.contains("TLS"),
-            "{error}"
-        );
+        assert!(error.contains("rediss://redis-a:6380"), "{error}");
+        assert!(error.contains("TLS"), "{error}");
         assert!(!error.contains("hunter2"), "{error}");
     }
 

@@ -42,7 +42,8 @@ async fn another_caller_reads_when_the_reader_leaves() {
         tokio::task::yield_now().await;
         // The first caller has read last, so the stream wakes only that one.
         let mut first = Box::pin(ping(&connection));
-        assert!(poll!(&mut first).is_pending() && poll!(&mut first).is_pending());
+        assert!(poll!(&mut first).is_pending());
+        assert!(poll!(&mut first).is_pending());
         read_pings(&mut server, 2).await;
         if leaves == "with its reply" {
             server.write_all(b":1\r\n:2\r\n").await.unwrap();

@@ -413,7 +413,8 @@ fn request_is_returned_where_no_runtime_runs() {
         );
         assert_eq!(returned, Err(set(1, 100).into()));
     }
-    assert!(lock(&sink.0).is_empty() && server.dialled() == 0);
+    assert!(lock(&sink.0).is_empty());
+    assert_eq!(server.dialled(), 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -225,9 +225,8 @@ async fn delete_is_sent_until_it_has_a_reply_although_connections_break_before()
     assert!(sent.await.unwrap().is_err());
     after(10_000).await;
     assert!(server.dialled() > 3);
-    assert!(
-        server.calls(3).iter().all(|call| call.ends_with(" 01")) && !server.calls(3).is_empty()
-    );
+    assert!(server.calls(3).iter().all(|call| call.ends_with(" 01")));
+    assert!(!server.calls(3).is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -40,7 +40,8 @@ async fn extension_waits_for_the_test() {
     let first = send(&node, &extend(1, 10_000)).await;
     let second = send(&node, &delete(1, 10_000)).await;
     let calls = server.calls(0);
-    assert!(calls.len() == 2 && is_test_command(&calls[1]), "{calls:?}");
+    assert_eq!(calls.len(), 2, "{calls:?}");
+    assert!(is_test_command(&calls[1]), "{calls:?}");
     // Any reply will do.
     server.reply(0, 1, Ok(error_reply("LOADING")));
     settle().await;
@@ -193,7 +194,8 @@ async fn acquire_on_a_forgotten_connection_is_stale_and_its_release_follows_it()
     let (server, node) = idle([]).await;
     let sent = send(&node, &set(1, 1_500)).await;
     after(100).await;
-    assert!(is_test_command(&server.calls(1)[0]) && !sent.is_finished());
+    assert!(is_test_command(&server.calls(1)[0]));
+    assert!(!sent.is_finished());
     server.reply(1, 0, Ok(Value::Int(0)));
     assert_eq!(
         sent.await.unwrap(),

@@ -201,8 +201,6 @@ async fn errors_show_neither_password_nor_token() {
     let fourth = sent.await.unwrap();
 
     let shown = format!("{first:?} {second:?} {third:?} {fourth:?}");
-    assert!(
-        !shown.contains("hunter2") && !shown.contains(&token),
-        "{shown}"
-    );
+    assert!(!shown.contains("hunter2"), "{shown}");
+    assert!(!shown.contains(&token), "{shown}");
 }

@@ -50,7 +50,8 @@ async fn holder_notices_a_moved_address_within_30_seconds_and_two_renewals() {
         assert_eq!(lease.lost().await, LossReason::Refused);
         let took = server.now().saturating_since(since);
         let bound = Duration::from_secs(30) + 2 * renewal + Duration::from_millis(500);
-        assert!(took > Duration::from_secs(24) && took < bound, "{took:?}");
+        assert!(took > Duration::from_secs(24), "{took:?}");
+        assert!(took < bound, "{took:?}");
         replies.abort();
     }
 }

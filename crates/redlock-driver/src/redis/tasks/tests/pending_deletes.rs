@@ -210,5 +210,6 @@ async fn closing_waits_one_second_for_a_node_that_is_down() {
     after(900).await;
     assert!(!settled.is_finished());
     after(200).await;
-    assert!(settled.is_finished() && !is_settled(&node));
+    assert!(settled.is_finished());
+    assert!(!is_settled(&node));
 }

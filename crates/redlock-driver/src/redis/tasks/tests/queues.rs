@@ -147,7 +147,8 @@ async fn calls_wait_for_room_while_the_server_replies_and_end_when_it_stops() {
             Ok(_) => assert!(number < replied),
             Err(Fault::Unknown(_)) => assert!((replied..written).contains(&number)),
             Err(Fault::NotExecuted(cause)) => {
-                assert!(number >= written && cause.kind() == CauseKind::Timeout);
+                assert!(number >= written);
+                assert_eq!(cause.kind(), CauseKind::Timeout);
             }
         }
     }

@@ -209,9 +209,13 @@ async fn set_if_equal_is_never_sent_to_a_server_without_delifeq() {
                     let down = !takes.scripts && (command == &extend || !takes.delex);
                     match reply {
                         Ok(Reply::Error(error)) => {
-                            assert!(down && error.code() == "NOPERM", "{error:?}")
+                            assert!(down, "{error:?}");
+                            assert_eq!(error.code(), "NOPERM", "{error:?}");
                         }
-                        reply => assert!(!down && reply == Ok(Reply::Int(1)), "{reply:?}"),
+                        reply => {
+                            assert!(!down, "{reply:?}");
+                            assert_eq!(reply, Ok(Reply::Int(1)), "{reply:?}");
+                        }
                     }
                 }
                 let calls = rig.0.calls(0);
