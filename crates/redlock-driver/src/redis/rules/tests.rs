@@ -93,7 +93,7 @@ impl World {
         let view = View {
             verdict,
             term: self.term,
-            vouched_until: Some(self.now()),
+            covered_until: Some(self.now()),
             is_complete: true,
             ..View::default()
         };

@@ -221,7 +221,7 @@ impl Member {
         }
 
         let view = state.machine.update_view(now);
-        if let Some(until) = view.vouched_until
+        if let Some(until) = view.covered_until
             && let Some(member) = state.member_mut(&self.signal)
         {
             member.on_covered(until);
@@ -285,7 +285,7 @@ impl GroupState {
     fn update_view(&mut self, now: Instant) -> Vec<Arc<Signal>> {
         let next = self.machine.update_view(now);
         let concerns_all = concerns_all_members(&self.view, &next);
-        let has_cover_changed = next.vouched_until != self.view.vouched_until;
+        let has_cover_changed = next.covered_until != self.view.covered_until;
         self.view = next;
 
         // Idle members are not woken for the queries of busy ones.

@@ -333,7 +333,7 @@ async fn fresh_view(runtime: &impl Runtime, member: &Member, deadline: Instant) 
         Verdict::Failover => true,
         Verdict::Undecided => false,
         Verdict::Primary(_) | Verdict::NoSentinel => {
-            view.vouched_until.is_some_and(|until| now <= until)
+            view.covered_until.is_some_and(|until| now <= until)
         }
     };
     wait_for_view(runtime, member, deadline, is_final).await

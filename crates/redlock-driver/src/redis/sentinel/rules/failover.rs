@@ -140,7 +140,7 @@ fn may_have_stepped_down(view: &View, primary: &NodeState) -> bool {
         CauseKind::Unreachable | CauseKind::Disconnected
     );
     let has_some_reports = view.sentinels.iter().any(|(_, until)| until.is_some());
-    let has_all_reports = view.is_complete && view.vouched_until.is_some();
+    let has_all_reports = view.is_complete && view.covered_until.is_some();
     let is_sentinel_missing = has_some_reports && !has_all_reports;
 
     is_connection_lost && is_sentinel_missing && *duration < ANNOUNCEMENT_TIME
@@ -218,7 +218,7 @@ mod tests {
         ] {
             let view = View {
                 is_complete,
-                vouched_until: replies,
+                covered_until: replies,
                 sentinels: vec![("a:1".into(), reported)],
                 ..View::default()
             };

@@ -114,7 +114,7 @@ pub(crate) struct View {
     pub(crate) term: u64,
     /// The reports of the sentinels that have not failed cover the replies that were read by this
     /// time, in this term.
-    pub(crate) vouched_until: Option<Instant>,
+    pub(crate) covered_until: Option<Instant>,
     /// No sentinel is missing, so the replies that are covered count.
     pub(crate) is_complete: bool,
     pub(crate) fallback: Fallback,

@@ -200,7 +200,7 @@ impl SentinelMachine {
             service: Arc::clone(&self.service),
             verdict,
             term: self.term,
-            vouched_until: self.all_cover_until(now),
+            covered_until: self.all_cover_until(now),
             is_complete: self.is_complete(),
             fallback,
             sentinels: self.each_covers_until(),

@@ -118,14 +118,14 @@ fn reports_cover_50_ms_from_the_earliest_query_and_are_incomplete_after_a_failur
     }
     for (key, until) in [(1, 750), (2, 850), (0, 950)] {
         assert_eq!(
-            machine.update_view(at(1_000)).vouched_until,
+            machine.update_view(at(1_000)).covered_until,
             Some(at(until))
         );
         assert_eq!(machine.update_view(at(1_000)).is_complete, key == 1);
         fail(&mut machine, key);
     }
     assert_eq!(
-        machine.update_view(at(1_000)).vouched_until,
+        machine.update_view(at(1_000)).covered_until,
         Some(at(1_000))
     );
 }
@@ -139,7 +139,7 @@ fn first_verdict_does_not_wait_long_for_a_silent_sentinel_but_replies_do() {
     );
     assert_eq!(machine.next_timeout(at(10)), Some(at(110)));
     let view = machine.update_view(at(110));
-    assert_eq!((view.verdict, view.vouched_until), (uses(OLD), None));
+    assert_eq!((view.verdict, view.covered_until), (uses(OLD), None));
 }
 
 #[test]
@@ -508,7 +508,7 @@ fn no_reply_is_covered_during_a_failover() {
     tell(&mut machine, 10, 0, (5, OLD, FailoverStage::Started));
 
     let view = machine.update_view(at(10));
-    assert_eq!(view.vouched_until, None);
+    assert_eq!(view.covered_until, None);
     assert_eq!(each_cover(&view), [None, Some(at(50)), Some(at(50))]);
     assert!(!view.is_complete);
 }
@@ -544,7 +544,7 @@ fn pending_sentinel_is_awaited_and_an_unknown_one_is_missing() {
 
         let view = machine.update_view(at(0));
         assert_eq!(view.is_complete, is_pending);
-        assert_eq!(view.vouched_until.is_none(), is_pending);
+        assert_eq!(view.covered_until.is_none(), is_pending);
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) use self::candidates::{Candidates, Write, WriteKind};
 pub(crate) use self::election::Electorate;
 use self::listed::Opinion;
 pub(crate) use self::listed::{Contact, Link, ListedReplica};
-use super::schedule::vouched_until;
+use super::schedule::covered_until;
 
 /// Applies the rule of this module, and remembers which replicas it has left out.
 #[derive(Debug, Default)]
@@ -176,7 +176,7 @@ impl Reports<'_> {
         };
 
         match asked_at {
-            Some(asked_at) => LeftOut::Until(vouched_until(asked_at)),
+            Some(asked_at) => LeftOut::Until(covered_until(asked_at)),
             None => LeftOut::No,
         }
     }

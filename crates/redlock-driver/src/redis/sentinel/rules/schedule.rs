@@ -34,7 +34,7 @@ impl Schedule {
 
         let is_covered = self
             .asked_at
-            .is_some_and(|at| reply_at <= vouched_until(at));
+            .is_some_and(|at| reply_at <= covered_until(at));
         if is_covered {
             return;
         }
@@ -60,7 +60,7 @@ impl Schedule {
     pub(crate) fn on_asked(&mut self, now: Instant) {
         self.asked_at = Some(now);
 
-        let expects_later_reply = self.expected_at.is_some_and(|at| at > vouched_until(now));
+        let expects_later_reply = self.expected_at.is_some_and(|at| at > covered_until(now));
         self.due_at = if expects_later_reply {
             Some(now.saturating_add(BUSY_QUERY_INTERVAL))
         } else {
@@ -86,7 +86,7 @@ impl Schedule {
 }
 
 /// Returns until when a report covers replies of the primary, if its query was sent at this time.
-pub(crate) const fn vouched_until(asked_at: Instant) -> Instant {
+pub(crate) const fn covered_until(asked_at: Instant) -> Instant {
     asked_at.saturating_add(COVER_WINDOW)
 }
 

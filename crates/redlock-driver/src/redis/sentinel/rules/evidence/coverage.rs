@@ -88,7 +88,7 @@ impl ReportCoverage {
 
     /// Forgets the replies that the reports of this view cover.
     pub(super) fn on_view(&mut self, view: &View) {
-        let Some(covered_until) = view.vouched_until else {
+        let Some(covered_until) = view.covered_until else {
             return;
         };
 
@@ -151,7 +151,7 @@ impl ReportCoverage {
 /// Returns whether the reports of all sentinels that have not failed cover a reply at this time.
 #[inline]
 fn reports_reach(view: &View, reply_at: Instant) -> bool {
-    view.vouched_until.is_some_and(|until| reply_at <= until)
+    view.covered_until.is_some_and(|until| reply_at <= until)
 }
 
 /// How often a node asks for reports at most, while a sentinel is late.

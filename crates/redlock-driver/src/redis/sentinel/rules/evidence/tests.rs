@@ -58,7 +58,7 @@ fn view_with(asked_at: u64, link: Link) -> View {
 
     let until = Some(at(asked_at + 50));
     View {
-        vouched_until: until,
+        covered_until: until,
         fallback: Fallback::Replicas(candidates),
         sentinels: vec![
             ("s:1".into(), until),
@@ -135,7 +135,7 @@ fn awaited(evidence: &Evidence<()>, now: u64, view: &View, scope: CheckScope) ->
 #[test]
 fn reply_counts_if_all_reports_cover_the_time_at_which_it_was_read() {
     let no_reports = View {
-        vouched_until: None,
+        covered_until: None,
         ..complete(100)
     };
     for (view, expected) in [

@@ -9,7 +9,7 @@ use std::time::Duration;
 use redlock_core::{Cause, CauseKind, Instant};
 
 use crate::redis::sentinel::rules::replicas::SentinelList;
-use crate::redis::sentinel::rules::schedule::{Schedule, vouched_until};
+use crate::redis::sentinel::rules::schedule::{Schedule, covered_until};
 use crate::redis::sentinel::rules::{
     FailoverStage, Listing, Peer, Primary, QueryReply, ReplicaList, SentinelReport,
 };
@@ -316,7 +316,7 @@ impl Sentinel {
     /// Returns until when its last report is recent enough to cover replies of the primary.
     pub(crate) fn covers_until(&self) -> Option<Instant> {
         let report = self.report.as_ref()?;
-        Some(vouched_until(report.asked_at))
+        Some(covered_until(report.asked_at))
     }
 
     /// Returns when it was last asked, if it has reported then that it replaces its primary.
