@@ -138,7 +138,7 @@ fn words(text: &str) -> Vec<&str> {
     {
         match words.last_mut() {
             Some(last) if ["s", "min"].contains(&word) && last.parse::<f64>().is_ok() => {
-                *last = "TIME"
+                *last = "TIME";
             }
             _ => words.push(word),
         }

@@ -10,9 +10,9 @@ use super::offline::Offline;
 
 pub(super) fn check(reply: &Value) {
     if matches!(reply, Value::ServerError(_)) {
-        redirect(reply)
+        redirect(reply);
     } else {
-        map(reply)
+        map(reply);
     }
 }
 

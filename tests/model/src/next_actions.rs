@@ -14,7 +14,7 @@ impl World {
                 self.client_actions(setup, actions);
                 self.server_actions(setup, actions);
                 self.each_connection(setup, |client, node| {
-                    self.fine_traffic(setup, client, node, actions)
+                    self.fine_traffic(setup, client, node, actions);
                 });
             }
             (Grain::Coarse, None) => {
@@ -24,7 +24,7 @@ impl World {
                 self.client_actions(setup, actions);
                 self.server_actions(setup, actions);
                 self.each_connection(setup, |client, node| {
-                    self.coarse_traffic(setup, client, node, actions)
+                    self.coarse_traffic(setup, client, node, actions);
                 });
             }
             (Grain::Coarse, Some(from)) => {
@@ -82,10 +82,10 @@ impl World {
             }
             match setup.sabotage {
                 Sabotage::RestartEmpty if self.sabotage_left => {
-                    actions.push(Action::RestartEmpty { server })
+                    actions.push(Action::RestartEmpty { server });
                 }
                 Sabotage::ClockJump if self.sabotage_left => {
-                    actions.push(Action::JumpClock { server })
+                    actions.push(Action::JumpClock { server });
                 }
                 _ => {}
             }

@@ -115,7 +115,7 @@ impl Client {
             Some(_) | None => false,
         };
         let ((), outputs) = self.input(now, awaited, |machine| {
-            machine.handle_reply(now, id, reply.clone())
+            machine.handle_reply(now, id, reply.clone());
         });
         self.process(outputs);
     }

@@ -122,7 +122,7 @@ fn failures(clients: &[Client], trouble: Trouble, is_shared: bool) -> usize {
                     acquired += 1;
                 }
                 Output::Event(event) => {
-                    failed += usize::from(matches!(event, Event::AcquireFailed(_)))
+                    failed += usize::from(matches!(event, Event::AcquireFailed(_)));
                 }
                 Output::Wait(_) => break,
             }

@@ -26,7 +26,7 @@ async fn full_database_refuses_leases_and_releases_them() {
         assert!(
             error.to_string().contains("database space exceeded"),
             "{error}"
-        )
+        );
     };
     full(manager.lock("new").try_acquire().await.unwrap_err());
     full(lease.extend(HANG_LIMIT).await.unwrap_err());

@@ -75,10 +75,10 @@ async fn each_kind_of_refusal_is_found_by_a_lease_or_a_probe_and_ends() {
     type Switch = fn(&Server, bool);
     let kinds: [(_, Switch); 5] = [
         ("OOM", |server, on| {
-            server.config_set("maxmemory", if on { "1" } else { "0" })
+            server.config_set("maxmemory", if on { "1" } else { "0" });
         }),
         ("NOREPLICAS", |server, on| {
-            server.config_set("min-replicas-to-write", if on { "1" } else { "0" })
+            server.config_set("min-replicas-to-write", if on { "1" } else { "0" });
         }),
         ("MISCONF", break_disk),
         ("READONLY", |server, on| {

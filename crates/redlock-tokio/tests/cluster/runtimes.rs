@@ -49,7 +49,7 @@ async fn cycle(manager: &Manager, resource: String) {
 fn end_of_a_runtime_costs_the_others_no_request() {
     with_each_deployment(|manager| {
         let work = |thread| {
-            (0..50).for_each(|it| runtime().block_on(cycle(manager, format!("{thread}:{it}"))))
+            (0..50).for_each(|it| runtime().block_on(cycle(manager, format!("{thread}:{it}"))));
         };
         thread::scope(|scope| (0..4).for_each(|thread| _ = scope.spawn(move || work(thread))));
     });

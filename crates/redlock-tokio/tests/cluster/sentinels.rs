@@ -97,7 +97,7 @@ async fn login_is_tried_if_the_default_user_may_only_ping_and_verify_names_a_mis
         deployment
             .sentinels()
             .iter()
-            .for_each(|sentinel| run(sentinel, line))
+            .for_each(|sentinel| run(sentinel, line));
     };
     on_sentinels(
         "ACL SETUSER locker on >secret +sentinel|master +sentinel|get-master-addr-by-name",

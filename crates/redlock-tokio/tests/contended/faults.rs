@@ -127,7 +127,7 @@ impl Fault {
             redis::cmd(words[0])
                 .arg(&words[1..])
                 .exec(&mut node.connection())
-                .unwrap()
+                .unwrap();
         };
         let span = 50 + random.below(500);
         match self {

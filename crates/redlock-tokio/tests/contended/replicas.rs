@@ -102,10 +102,10 @@ fn failover_gives_two_holders_only_without_the_setting() {
         thread::scope(|scope| {
             for _ in 0..at_once {
                 scope.spawn(|| {
-                    assert_eq!(fail_over(0), [true, true], "two holders, with one token")
+                    assert_eq!(fail_over(0), [true, true], "two holders, with one token");
                 });
                 scope.spawn(|| {
-                    assert_eq!(fail_over(1), [false, false], "two holders, with one token")
+                    assert_eq!(fail_over(1), [false, false], "two holders, with one token");
                 });
             }
         });

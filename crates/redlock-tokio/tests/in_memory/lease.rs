@@ -392,6 +392,6 @@ fn lease_ends_with_its_runtime() {
             .unwrap()
             .release()
             .await
-            .unwrap()
+            .unwrap();
     });
 }

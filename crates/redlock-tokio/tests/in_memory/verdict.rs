@@ -90,9 +90,9 @@ async fn nodes_that_fail_during_the_wait_are_reported() {
             sleep(ms(fails_at)).await;
             for server in &servers {
                 if refuses {
-                    server.refuse(true)
+                    server.refuse(true);
                 } else {
-                    server.hang()
+                    server.hang();
                 }
             }
         });

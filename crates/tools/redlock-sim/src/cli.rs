@@ -42,7 +42,7 @@ impl Command {
                 "--seeds" => {
                     batch.seeds = value()?
                         .parse()
-                        .map_err(|error| format!("{arg}: {error}"))?
+                        .map_err(|error| format!("{arg}: {error}"))?;
                 }
                 "--from" => batch.from = parse_seed(&value()?)?,
                 "--seed" => only = Some(parse_seed(&value()?)?),

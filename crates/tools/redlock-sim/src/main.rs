@@ -71,7 +71,7 @@ fn run_seed(seed: u64, mode: Mode, trace: bool) -> ExitCode {
 fn print_result(mode: Mode, violation: Option<&Violation>) -> ExitCode {
     match violation {
         None if mode.is_unsafe() => {
-            println!("NO VIOLATION FOUND, although mode {mode} breaks an assumption")
+            println!("NO VIOLATION FOUND, although mode {mode} breaks an assumption");
         }
         None => println!("no violation"),
         Some(violation) => {

@@ -240,7 +240,7 @@ mod tests {
                     ###### End of recommended dictionary. ######\nstat";
         let mut shown = Vec::new();
         without_dictionary(output.lines().map(str::to_owned), |line| {
-            shown.push(line.to_owned())
+            shown.push(line.to_owned());
         });
         assert_eq!(shown, ["seed", "stat"]);
     }

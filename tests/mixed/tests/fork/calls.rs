@@ -76,7 +76,7 @@ fn fail_on_async_std() {
             &AsyncStd::default(),
             AsyncStd::default,
             on_redis::<AsyncStd>(),
-        )
+        );
     });
 }
 
@@ -87,7 +87,7 @@ fn fail_on_etcd() {
             &multi_thread(),
             multi_thread,
             on_etcd(&EtcdCluster::start(1)),
-        )
+        );
     });
 }
 

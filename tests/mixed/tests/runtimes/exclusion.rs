@@ -63,7 +63,7 @@ fn leases_of_three_runtimes_exclude_each_other() {
         {
             let counter = Arc::clone(&counter);
             thread::spawn(move || {
-                smol::block_on(take_turns::<redlock_smol::Smol>(urls, key, counter))
+                smol::block_on(take_turns::<redlock_smol::Smol>(urls, key, counter));
             })
         },
     ];

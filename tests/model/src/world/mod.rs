@@ -93,7 +93,7 @@ impl World {
                     next.fencing_tokens.on_acquire(setup, client);
                 }
                 next.change(setup, client, |state| {
-                    state.request(setup, client, now, request)
+                    state.request(setup, client, now, request);
                 });
                 next.share_ticket(setup, client, request);
             }
@@ -266,7 +266,7 @@ impl World {
         };
         let acquired = command.intent.acquires().then_some(command.intent.token());
         let deletes = self.change(setup, client, |state| {
-            state.machine.handle_reply(now, id, reply)
+            state.machine.handle_reply(now, id, reply);
         });
         self.outcome.deleted_again = acquired.is_some_and(|token| deletes.contains(&token));
     }
@@ -284,7 +284,7 @@ impl World {
             }
             let broken = Err(Fault::Unknown(Cause::new(CauseKind::Disconnected)));
             self.change(setup, client, |state| {
-                state.machine.handle_reply(now, id, broken)
+                state.machine.handle_reply(now, id, broken);
             });
         }
     }

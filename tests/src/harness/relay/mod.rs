@@ -100,7 +100,7 @@ impl Relay {
         self.shared.change(|state| {
             state
                 .ports
-                .push([old, new].map(|port| port.to_string().into_bytes()))
+                .push([old, new].map(|port| port.to_string().into_bytes()));
         });
     }
 
@@ -195,7 +195,7 @@ fn accept(listener: &TcpListener, shared: &Arc<Shared>) {
         if let Some(id) = shared.accepted(&client) {
             let shared = Arc::clone(shared);
             serving.push(threads::spawn("relay-serve", move || {
-                threads::serve(&shared, id, &client)
+                threads::serve(&shared, id, &client);
             }));
         }
     }

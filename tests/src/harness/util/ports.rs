@@ -114,7 +114,9 @@ mod tests {
             "{ports:?}"
         );
         const {
-            assert!(BLOCK * BLOCKS <= CLUSTER_BUS && FIRST + BLOCK * BLOCKS + CLUSTER_BUS <= 32_768)
+            assert!(
+                BLOCK * BLOCKS <= CLUSTER_BUS && FIRST + BLOCK * BLOCKS + CLUSTER_BUS <= 32_768
+            );
         };
     }
 

@@ -128,7 +128,7 @@ pub async fn flushed_server_wakes_a_waiting_caller<R: Adapter>() {
     let flush = async {
         redis::cmd("FLUSHALL")
             .exec(&mut nodes[0].connection())
-            .unwrap()
+            .unwrap();
     };
     woken::<R>(&waiter, &key, flush)
         .await

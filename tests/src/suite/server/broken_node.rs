@@ -241,7 +241,7 @@ pub async fn a_node_that_forgets_its_scripts<R: Adapter>() {
         redis::cmd("SCRIPT")
             .arg("FLUSH")
             .exec(&mut node.connection())
-            .unwrap()
+            .unwrap();
     };
     flush();
     let (lease, took) = timed(lock.acquire()).await;
@@ -295,7 +295,7 @@ pub async fn a_node_that_kills_its_clients<R: Adapter>() {
         match ended {
             Ok(()) => unharmed += 1,
             Err(Error::NotAcquired(_) | Error::NotExtended(_) | Error::NotReleased(_)) => {
-                failed += 1
+                failed += 1;
             }
             Err(other) => panic!("{other}"),
         }

@@ -154,7 +154,7 @@ async fn acquire_with_info_right<R: Adapter>(protocol: &str) {
             .arg("SETUSER")
             .arg(words)
             .exec(&mut server.connection())
-            .unwrap()
+            .unwrap();
     };
     acl(&[
         "locker", "on", ">secret", "~*", "-@all", "+set", "+evalsha", "+eval", "+get", "+del",

@@ -125,16 +125,16 @@ impl Access {
             servers
                 .clone()
                 .into_iter()
-                .for_each(|server| run(server, line))
+                .for_each(|server| run(server, line));
         };
         load.step("both passwords are valid", || {
-            on_all("ACL SETUSER locker >new")
+            on_all("ACL SETUSER locker >new");
         });
         load.step("clients have the new one", || {
-            *self.password.lock().unwrap() = "new"
+            *self.password.lock().unwrap() = "new";
         });
         load.step("the old one is removed", || {
-            on_all("ACL SETUSER locker <old")
+            on_all("ACL SETUSER locker <old");
         });
         reconnect(load, servers);
     }

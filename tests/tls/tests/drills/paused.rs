@@ -42,7 +42,7 @@ fn failovers_give_no_second_holder_if_the_process_is_stopped() {
                     .status()
                     .unwrap()
                     .success()
-            )
+            );
         };
         assert!(lines.any(|line| line.unwrap().ends_with("connected")));
 

@@ -157,7 +157,7 @@ fn shortage_passes_before_the_start_of_smol() {
         .lock("a");
     block_on(smol::Timer::after(Duration::from_millis(1)));
     Shortage::Threads.during(&dns, || {
-        assert!(matches!(block_on(lock.acquire()), Err(Error::NoRuntime)))
+        assert!(matches!(block_on(lock.acquire()), Err(Error::NoRuntime)));
     });
     block_on(block_on(lock.acquire()).unwrap().release()).unwrap();
 }
@@ -176,7 +176,7 @@ fn shortages_pass_on_the_background_thread_and_before_its_start() {
             .lock("a");
         for shortage in [Shortage::Descriptors, Shortage::Threads] {
             shortage.during(dns, || {
-                assert!(matches!(lock.acquire(), Err(Error::NoRuntime)))
+                assert!(matches!(lock.acquire(), Err(Error::NoRuntime)));
             });
         }
         lock.acquire().unwrap().release().unwrap();

@@ -242,7 +242,7 @@ fn jump_clock(world: &mut World, client: usize, bytes: &mut Bytes<'_>) {
         1 => world.advance(ms(1) * (1 << (byte % 31)) * (1 << (byte / 16))),
         2 if world.nodes.is_none() => world.now = world.now.saturating_sub(ms(u64::from(byte))),
         3 if byte >= 192 => {
-            world.clients[client].set_wall_clock(world.now, u64::MAX >> (byte - 192))
+            world.clients[client].set_wall_clock(world.now, u64::MAX >> (byte - 192));
         }
         3 if world.nodes.is_none() => world.now = Instant::EPOCH,
         _ => world.advance(Duration::from_nanos(1)),

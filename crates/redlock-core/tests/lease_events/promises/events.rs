@@ -85,7 +85,7 @@ impl Promises {
                 }
                 match self.attempt_pause.take() {
                     Some(planned) => {
-                        assert_eq!(*retry_at, planned, "a hint has moved the next attempt")
+                        assert_eq!(*retry_at, planned, "a hint has moved the next attempt");
                     }
                     None => assert!(*retry_at > self.now),
                 }
@@ -158,7 +158,7 @@ impl Promises {
         let config = self.settings.spec.config();
         match reason {
             LossReason::Expired => {
-                assert!(self.now >= end, "expired at {:?}, not {end:?}", self.now)
+                assert!(self.now >= end, "expired at {:?}, not {end:?}", self.now);
             }
             LossReason::MaxHold => assert!(self.now >= end && config.max_hold().is_some()),
             LossReason::RenewalFailed => {

@@ -57,7 +57,7 @@ impl Api {
         for item in items {
             match item {
                 Item::Mod(child) if !is_internal(&child.attrs) => {
-                    self.module(child, items, module)?
+                    self.module(child, items, module)?;
                 }
                 Item::Impl(block) if !is_internal(&block.attrs) => self.block(block, module),
                 Item::Use(import) if is_pub(&import.vis) => {

@@ -137,7 +137,7 @@ impl Service {
             };
             match edit {
                 Edit::StatusAsText if reply == b"+OK\r\n" => {
-                    client.write_all(bulk("OK").as_bytes()).ok()?
+                    client.write_all(bulk("OK").as_bytes()).ok()?;
                 }
                 Edit::Keep | Edit::StatusAsText => client.write_all(&reply).ok()?,
                 Edit::Replace(other) => client.write_all(other.as_bytes()).ok()?,

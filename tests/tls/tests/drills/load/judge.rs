@@ -102,7 +102,7 @@ impl Judge {
         match end.await {
             Ok(()) => {}
             Err(Error::LockLost(lost)) => {
-                self.report(Violation::LeaseLost, format_args!("{call}: {lost}"))
+                self.report(Violation::LeaseLost, format_args!("{call}: {lost}"));
             }
             Err(error) => self.failed(call, began, error),
         }

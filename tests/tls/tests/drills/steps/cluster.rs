@@ -96,7 +96,7 @@ pub(crate) fn move_a_name() {
         form::config(),
     ));
     load.step("the name has moved", || {
-        name.set_target(cluster.replicas()[1].address())
+        name.set_target(cluster.replicas()[1].address());
     });
     load.step("the old member is removed", || cluster.remove_server(5));
     load.replace_clients();
@@ -153,9 +153,9 @@ pub(crate) fn move_slot(load: &Load, cluster: &Cluster, from: &Server, to: &Serv
     };
     // A call with several keys waits for the end of the move, which can take longer than the default timeout.
     if is_long() {
-        load.outage("the slot has moved", step)
+        load.outage("the slot has moved", step);
     } else {
-        load.step("the slot has moved", step)
+        load.step("the slot has moved", step);
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) fn restart_a_server() {
 pub(crate) fn planned_failover() {
     let (members, load) = start();
     load.step("another member leads", || {
-        members.move_leader((members.wait_for_leader() + 1) % 3)
+        members.move_leader((members.wait_for_leader() + 1) % 3);
     });
     finish(load, &members);
 }
@@ -124,7 +124,7 @@ fn client(node: EtcdNode) -> impl Fn() -> Manager {
 fn step_down(load: &Load, members: &EtcdCluster, member: usize) {
     if members.wait_for_leader() == member {
         load.step("another member leads", || {
-            members.move_leader((member + 1) % 3)
+            members.move_leader((member + 1) % 3);
         });
     }
 }

@@ -53,7 +53,7 @@ pub(crate) fn add_and_remove_a_sentinel() {
         thread::sleep(NEW_SENTINEL);
     });
     load.step("a sentinel of the URL is removed", || {
-        deployment.remove_sentinel(0)
+        deployment.remove_sentinel(0);
     });
     // The leader is the sentinel that the URL lacks.
     fail_over(&load, &deployment, 2);
@@ -126,7 +126,7 @@ pub(crate) fn move_a_name() {
         name.set_target(new);
     });
     load.step("the old sentinel is removed", || {
-        deployment.remove_sentinel(0)
+        deployment.remove_sentinel(0);
     });
     fail_over(&load, &deployment, 2);
     finish(load, &deployment);

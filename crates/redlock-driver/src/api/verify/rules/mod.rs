@@ -371,8 +371,8 @@ mod tests {
             (
                 |nodes| {
                     change(&mut nodes[1], |server| {
-                        server.appendfsync = Some("everysec".into())
-                    })
+                        server.appendfsync = Some("everysec".into());
+                    });
                 },
                 Severity::Warning,
                 "node b: forgets its last locks in a crash or power cut (appendfsync everysec)",
@@ -400,8 +400,8 @@ mod tests {
             (
                 |nodes| {
                     change(&mut nodes[1], |server| {
-                        server.no_appendfsync_on_rewrite = true
-                    })
+                        server.no_appendfsync_on_rewrite = true;
+                    });
                 },
                 Severity::Warning,
                 "node b: forgets its last locks in a crash or power cut while it saves",
@@ -424,7 +424,7 @@ mod tests {
             (
                 |nodes| {
                     change(&mut nodes[0], |server| {
-                        server.cluster = ["1".into(), "2".into()].into()
+                        server.cluster = ["1".into(), "2".into()].into();
                     });
                     change(&mut nodes[1], |server| server.cluster = ["2".into()].into());
                 },
@@ -444,8 +444,8 @@ mod tests {
             (
                 |nodes| {
                     change(&mut nodes[0], |server| {
-                        server.maxmemory_policy = "volatile-ttl".into()
-                    })
+                        server.maxmemory_policy = "volatile-ttl".into();
+                    });
                 },
                 Severity::Warning,
                 "node a: would evict locks",
@@ -463,8 +463,8 @@ mod tests {
             (
                 |nodes| {
                     change(&mut nodes[0], |server| {
-                        server.clock += Duration::from_secs(1)
-                    })
+                        server.clock += Duration::from_secs(1);
+                    });
                 },
                 Severity::Warning,
                 "nodes b, a: have clocks that differ by 1s, where the drift allows for 302ms",
@@ -472,8 +472,8 @@ mod tests {
             (
                 |nodes| {
                     change(&mut nodes[0], |server| {
-                        server.uptime = Duration::from_secs(3)
-                    })
+                        server.uptime = Duration::from_secs(3);
+                    });
                 },
                 Severity::Warning,
                 "node a: was started 3s ago, less than the ttl of 30s",
