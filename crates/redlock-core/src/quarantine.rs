@@ -87,6 +87,7 @@ impl Quarantine {
         let votes_from = now.saturating_add(self.guard.saturating_sub(age));
         match &mut self.server {
             Some(server) if *server.run_id == *run_id => server.last_seen = now,
+            // This is the first server that is observed, or its run id has changed.
             before => {
                 let replaced = before
                     .as_ref()

@@ -1,5 +1,8 @@
 //! Decides how one client acquires several locks, without a deadlock with clients that want the
 //! same ones.
+//!
+//! Each of the locks is a *part*. A client is *in order* if it holds no part with a higher number
+//! than one that it lacks.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -183,6 +186,7 @@ impl Settlement {
             return SettlementStep::Failed;
         }
         if self.first {
+            // The first step asks for all parts at once. What follows depends on all its results.
             return self.next_step(now);
         }
 
@@ -249,8 +253,9 @@ impl Settlement {
             return self.start_over();
         }
 
-        // At most half of the time that is left, with the random part. So there is time to start
-        // over.
+        // The wait for a missing part must leave time to start over. So the pause is at most a
+        // third of the time that is left, or half of it with the jitter. If that is too short for a
+        // round trip, this wait is the last, and gets all the time.
         let left = self.end.saturating_since(now);
         let max_pause = left / 3;
         let until = if max_pause < MIN_PAUSE {
@@ -261,7 +266,9 @@ impl Settlement {
             now.saturating_add(pause + jitter)
         };
 
-        // A round trip for each part must fit into the time that is left, and into the ttl.
+        // Asking for one part after the other keeps the order, but takes a round trip for each.
+        // With little time or many parts, that could outlast `end` or the ttl of the held parts, so
+        // all missing parts are requested together.
         let one_by_one = left > self.longest_pause && self.parts.len() <= MAX_ONE_BY_ONE;
         let max_parts = if one_by_one { 1 } else { usize::MAX };
         self.request_missing(max_parts, until)

@@ -148,7 +148,7 @@ impl LeaseSpec {
         let first = resources
             .first()
             .ok_or(ConfigError::Empty { field: "resource" })?;
-        // An empty name would be the first.
+        // This refuses an empty name. It sorts first, so the other names need no check.
         let spec = self.for_resource(Arc::clone(first))?;
 
         match resources.len() {

@@ -234,6 +234,7 @@ impl Cause {
             (Party::Server, Party::Primary) => "the sentinels name the primary",
             (Party::Server, Party::Member) => "member",
             (Party::Server, Party::Shard) => "shard",
+            // Either the cause names its party already, or the new party has no role to name.
             _ => return self,
         };
 

@@ -95,6 +95,8 @@ impl Error {
                 !matches!(lost.reason, LossReason::Closed | LossReason::InvalidTicket)
             }
             Self::ExtensionPending => true,
+            // The others come from the settings, a wrong use of the handle, or the state of this
+            // process. A node that recovers or a holder that releases changes none of them.
             _ => false,
         }
     }
@@ -182,6 +184,7 @@ impl fmt::Display for NotAcquired {
                 NotAcquiredReason::Taken
                 | NotAcquiredReason::Unreachable
                 | NotAcquiredReason::Mixed => quorum.write_as(Wording::TAKE_OVER, f),
+                // The replies do not show the other reasons, such as a quorum that came too late.
                 _ => write!(f, "{reason}"),
             };
         }

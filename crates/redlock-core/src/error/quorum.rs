@@ -137,6 +137,7 @@ impl QuorumError {
             Outcome::Fault(fault) => !fault.cause().is_lasting(),
             // A token that is gone does not come back.
             Outcome::No => matches!(self.operation, Operation::Acquire | Operation::Release),
+            // The node has said yes, or has not replied.
             _ => true,
         };
         self.nodes.iter().filter(may_succeed).count() >= self.required

@@ -1,4 +1,10 @@
 //! Keeps a held lease: extends it on request, renews it, and notices when it is lost.
+//!
+//! An *extension* sets the ttl on request, and a *renewal* does so automatically. Each is a
+//! *round*: one command to all nodes, which is `live` until the replies have decided it. Only one
+//! round is live at a time. A *repair* stores our key again at a node that lacks it. A *hand-over*
+//! passes the lease to another process, which *takes it over*. It begins with an extension that
+//! must get its whole ttl (`needs_whole_ttl`).
 
 use core::num::NonZeroU32;
 use core::time::Duration;
@@ -75,6 +81,7 @@ impl LeaseMachine {
             .map(|span| self.now.saturating_add(span));
         self.phase = Phase::Held(held);
 
+        // If this acquire was a take-over, later repairs must not be sent as part of it.
         self.end_take_over();
         self.schedule_renewal(ttl);
         self.outbox.push_event(Event::Acquired {
@@ -150,6 +157,8 @@ impl LeaseMachine {
         self.round.begin(operation, self.now, extension.deadline);
 
         if repair && self.nodes.iter().any(NodeState::needs_repair) {
+            // A broadcast goes to the nodes `next..end`. Here each node gets its own, so that a
+            // repair can follow it.
             for node in 0..extension.end {
                 self.extend_and_repair(Broadcast {
                     next: node,
@@ -195,6 +204,8 @@ impl LeaseMachine {
             return;
         };
 
+        // The node may still execute an earlier, shorter extension, so its yes guarantees only that
+        // one's ttl. As a rule the yes counts with that ttl, but a hand-over cannot use it.
         let is_too_short = extension.guaranteed_ttl < extension.ttl && self.needs_whole_ttl();
         if let Some(node) = self.nodes.get_mut(extension.node.index()) {
             node.on_extension_reply(&extension, &vote);
@@ -267,7 +278,8 @@ impl LeaseMachine {
         }
 
         if self.needs_whole_ttl() {
-            // After a hand-over that has failed, the driver releases the lease.
+            // This extension was to prepare a hand-over, and the driver releases the lease if that
+            // fails. With this operation the error says so, and not that the lease is still held.
             cause.operation = Operation::Release;
         }
         self.outbox

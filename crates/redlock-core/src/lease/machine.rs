@@ -204,6 +204,7 @@ impl LeaseMachine {
         }
         self.now = self.now.max(now);
 
+        // Only the assertion below needs the length, and counting it walks the queue.
         let before = if cfg!(debug_assertions) {
             self.outbox.len()
         } else {
@@ -227,8 +228,10 @@ impl LeaseMachine {
         } else if let Some(position) = self.cleanup.find(id) {
             self.on_cleanup_reply(position, id, reply);
         } else if let Some(index) = self.awaits_raise(id) {
+            // The command that raises a fencing counter replies 1 or 0, as an extension does.
             self.on_raise_reply(index, interpret_kind(Kind::CompareAndPexpire, reply));
         } else if id.get() < self.outbox.next_id() {
+            // The command is ours, but it has a reply already or is not awaited any more.
             self.stats.0.stale_replies += 1;
         } else {
             self.stats.0.unknown_replies += 1;
@@ -331,7 +334,10 @@ impl LeaseMachine {
     #[inline]
     pub(super) fn interpret_acquire(&self, repair: bool, reply: Result<Reply, Fault>) -> Vote {
         match &reply {
+            // An acquire of several resources is refused with the position of the key that is
+            // taken.
             Ok(reply) if self.spec.resources().len() > 1 && reply.taken_key().is_some() => Vote::No,
+            // A repair stores the key of a held lease again, and so takes no new fencing token.
             _ => interpret_kind(
                 if repair {
                     Kind::SetNxPx

@@ -183,6 +183,7 @@ impl Outbox {
             Entry::Lost(reason) => Event::Lost { reason },
             Entry::Released(outcome) => Event::Released(outcome),
             Entry::Boxed(event) => *event,
+            // Not reached: a broadcast at the front is handled above.
             Entry::Broadcast { .. } => return None,
         }))
     }

@@ -16,6 +16,7 @@ impl LeaseMachine {
             Phase::Acquiring(acquiring) if acquiring.due() == Some(at) => acquiring.due_kind(),
             Phase::Acquiring(_) if self.repetition_due() == Some(at) => TimerKind::Retry,
             Phase::Held(held) if held.renewal(self.round.live) == Some(at) => TimerKind::Renewal,
+            // Only one timer of `next_wake` is left: the one that stops waiting for old deletes.
             Phase::Idle
             | Phase::Acquiring(_)
             | Phase::Held(_)
@@ -27,6 +28,8 @@ impl LeaseMachine {
 
     /// Returns the time of [`next_timeout`](Self::next_timeout).
     pub(super) fn next_wake(&self) -> Option<Instant> {
+        // The earliest timer counts. Two can run in any phase: the end of the wait for replies to
+        // old deletes, and the deadline of commands whose outcome is undecided (`live`).
         let mut at = self.cleanup.next_forget();
         if self.round.live {
             at = earliest(at, self.round.deadline);
@@ -34,6 +37,9 @@ impl LeaseMachine {
 
         match &self.phase {
             Phase::Acquiring(acquiring) => {
+                // Between attempts, the next one or the report of the failure is due. During an
+                // attempt, a repetition may be due because the nodes gave different fencing
+                // numbers.
                 match acquiring.due().or_else(|| self.repetition_due()) {
                     Some(due) => earliest(at, due),
                     None => at,

@@ -71,7 +71,8 @@ impl Server<'_> {
 
         self.check_writable()?;
         let text = format!("{number}");
-        self.keys.put(fence, text.as_str().into(), None);
+        let expires = None;
+        self.keys.put(fence, text.as_str().into(), expires);
         Ok(Reply::Text(text.into_bytes().into()))
     }
 

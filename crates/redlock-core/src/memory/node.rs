@@ -179,13 +179,15 @@ impl MemoryNode {
         extras: &CommandExtras,
         release: DelayedRelease,
     ) -> Result<(), Fault> {
+        let overridden = None;
+        let holder = None;
         self.submit_script(
             now,
             ticket,
             command,
             extras,
-            MemoryScript::of(None, Some(release)),
-            None,
+            MemoryScript::of(overridden, Some(release)),
+            holder,
         )
     }
 
@@ -263,6 +265,7 @@ impl MemoryNode {
     /// `None` if there is nothing to wait for.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
+        // A hang delays requests, but not the replies that are on their way.
         let resumes_at = self.faults.hangs_until.unwrap_or(Instant::EPOCH);
         let request = self
             .requests
@@ -297,6 +300,7 @@ impl MemoryNode {
         }
 
         self.keys.clear_expired(self.clock.read(now));
+        // A restart is not told the time, so the server's uptime counts from the next call that is.
         self.run.begin(self.clock.read(now));
     }
 

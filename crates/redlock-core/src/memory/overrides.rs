@@ -1,4 +1,7 @@
 //! Executes the commands that have an [`Override`].
+//!
+//! An override replaces the script of an acquire. A *ticket* is the token of a lease that its
+//! holder has handed over.
 
 use alloc::string::ToString;
 use alloc::sync::Arc;
@@ -33,7 +36,8 @@ impl Server<'_> {
                 };
 
                 self.check_writable()?;
-                self.keys.put(fence, raised, None);
+                let expires = None;
+                self.keys.put(fence, raised, expires);
                 Ok(Reply::Int(1))
             }
 
@@ -51,6 +55,7 @@ impl Server<'_> {
                         self.raise_counter(fence, proposal.unwrap_or_default())?
                     }
                     (Intent::FencedAcquire { .. }, false) => return Ok(Reply::Int(0)),
+                    // Without fencing, the replies are those of `SET NX`.
                     (_, true) => Reply::Ok,
                     (_, false) => return Ok(Reply::Nil),
                 };
@@ -58,6 +63,7 @@ impl Server<'_> {
                 Ok(reply)
             }
 
+            // The machine overrides only acquires, and takes over only a single key.
             _ => Err(ServerError::new(
                 "ERR",
                 "there is no script for this command",

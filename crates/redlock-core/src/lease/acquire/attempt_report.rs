@@ -57,8 +57,10 @@ impl AttemptReport {
         let had_quorum = failure != AttemptFailure::NoQuorum;
         let lacks_quorum = quorum.succeeded < quorum.required;
         if had_quorum && lacks_quorum && possible >= quorum.required {
-            // The earlier quorum has lost a vote, but nodes that were not awaited could have
-            // replaced it.
+            // The earlier attempt had a quorum, but too late or with different fencing numbers. The
+            // new replies take votes from it, but the nodes that were not awaited could make up for
+            // them. So they do not show that a quorum is missing, and the earlier report stays as
+            // it is.
             return earlier.clone();
         }
 

@@ -1,4 +1,7 @@
 //! Shortens the pause between two attempts when a key may have gone.
+//!
+//! A *hint* says that the key at one node may have gone. A *split vote* is an attempt that some
+//! nodes have granted, but fewer than a quorum.
 
 use core::time::Duration;
 
@@ -60,6 +63,7 @@ impl LeaseMachine {
                 patience: Patience::Until(end),
                 ..
             }) if self.spec.quorum() == 1 => end,
+            // An end in the past gives the hinted attempt no extra time, as in `handle_hint`.
             _ => Instant::EPOCH,
         };
         self.input(now, |machine| machine.apply_hint(node, end));
@@ -123,6 +127,7 @@ impl LeaseMachine {
     /// limit doubles with each split vote, keeps them from colliding again.
     fn ignore_hints_until(&self, pause: Pause) -> Instant {
         if Tally::of(&self.nodes).yes == 0 {
+            // No node said yes, so the vote was not split. Hints count from the start of the pause.
             return pause.since;
         }
 

@@ -1,4 +1,10 @@
 //! Acquires the lease: attempts, the pauses between them, and the report when all have failed.
+//!
+//! An attempt is *scheduled* if it is the first or follows a whole pause. It is *hinted* if a
+//! report that the key may have gone has cut the pause short. The *patience* is the caller's limit:
+//! a number of attempts, or a time. `round` has the start and the deadline of the last commands to
+//! all nodes, and is `live` until their replies have decided it. A *cleanup* deletes our token at
+//! every node. Its replies count as votes only in a release.
 
 pub(super) mod attempt_report;
 mod hint;
@@ -51,7 +57,8 @@ impl LeaseMachine {
             Phase::Idle | Phase::Releasing => {}
             Phase::Acquiring(acquiring) => {
                 if matches!(acquiring.stage, Stage::Attempting(_)) {
-                    machine.start_cleanup(false);
+                    let count_replies = false;
+                    machine.start_cleanup(count_replies);
                 }
                 let quorum = machine.attempt_report().quorum;
                 machine.fail_acquire(NotAcquired {
@@ -61,11 +68,13 @@ impl LeaseMachine {
             }
             Phase::Held(_) => {
                 machine.lose(LossReason::Closed);
-                machine.start_cleanup(false);
+                let count_replies = false;
+                machine.start_cleanup(count_replies);
                 machine.phase = Phase::Idle;
             }
             Phase::Lost(_) => {
-                machine.start_cleanup(false);
+                let count_replies = false;
+                machine.start_cleanup(count_replies);
                 machine.phase = Phase::Idle;
             }
         });
@@ -78,7 +87,10 @@ impl LeaseMachine {
     pub(super) fn begin_acquire(&mut self, patience: Patience) -> Result<(), AlreadyHeld> {
         match self.phase {
             Phase::Idle => {}
-            Phase::Lost(_) => self.start_cleanup(false),
+            Phase::Lost(_) => {
+                let count_replies = false;
+                self.start_cleanup(count_replies);
+            }
             Phase::Acquiring(_) | Phase::Held(_) | Phase::Releasing => return Err(AlreadyHeld),
         }
         self.end_take_over();
@@ -108,6 +120,8 @@ impl LeaseMachine {
         acquiring.repetitions = 0;
 
         let end = match (attempt, acquiring.patience) {
+            // The first attempt gets its whole operation timeout, however little patience is left.
+            // `None` means that there is no further limit.
             _ if acquiring.attempts == 0 => None,
             (Attempt::Hinted { end, .. }, _) => Some(end),
             // All attempts but the first must end with the patience.
@@ -131,6 +145,7 @@ impl LeaseMachine {
             (Stage::Attempting(Attempt::Hinted { end, .. }), _) => Some(end),
             // The first attempt may last longer than the patience, and so may its repetitions.
             (_, Patience::Until(end)) => Some(end.max(self.round.deadline)),
+            // A repetition is part of its attempt, and shares its deadline.
             (_, Patience::Attempts(_)) => Some(self.round.deadline),
         };
         if !acquiring.may_repeat(self.now, end) {
@@ -164,7 +179,8 @@ impl LeaseMachine {
         acquiring.earlier = earlier;
         let deadline = end.map_or(deadline, |end| end.min(deadline));
 
-        // After an overflow the number belongs to an attempt that was made 2^32 attempts ago.
+        // The token derives from this number, so each attempt has its own. An overflow is harmless:
+        // it repeats the token of an attempt that was made 2^32 attempts ago.
         self.attempt = self.attempt.wrapping_add(1);
         self.fencing = None;
         self.proposer.begin_attempt(self.now);
@@ -191,7 +207,8 @@ impl LeaseMachine {
         node.on_acquire_reply(&vote);
         self.proposer.observe(&vote);
         if !matches!(self.phase, Phase::Acquiring(_)) {
-            // A refusal may show that fewer nodes than a quorum can hold our key.
+            // The lease is held, and a refusal may show that fewer nodes than a quorum can have our
+            // key. `decide_extension` checks for that loss also if no extension is under way.
             return self.decide_extension();
         }
         node.set_vote(id, VoteState::new(vote, self.spec.config().ttl()));
@@ -207,14 +224,15 @@ impl LeaseMachine {
         match acquiring.stage {
             Stage::Attempting(_) => self.decide_acquire(),
             Stage::Pausing(pause) if self.now >= pause.retry_at => match acquiring.patience {
-                // No node could reply in the time that is left, and the last attempt's replies say
-                // more.
+                // No node could reply in the time that is left. Another attempt would only report
+                // timeouts, so the acquire fails with the replies to the last one.
                 Patience::Until(end)
                     if acquiring.attempts > 0 && end.saturating_since(self.now) < MIN_PAUSE =>
                 {
                     self.report_failure();
                 }
                 Patience::Until(_) | Patience::Attempts(_) => {
+                    // The driver can have attempts left out, so that other clients go first.
                     let was_skipped = self.skip_attempt(pause);
                     if !was_skipped {
                         self.begin_attempt(Attempt::Scheduled);
@@ -231,6 +249,7 @@ impl LeaseMachine {
         match self.judge_attempt() {
             Verdict::Pending => {}
             Verdict::Failed => {
+                // If a connection had died while it was idle, the attempt is repeated once.
                 let was_repeated = self.repeat_if_stale();
                 if !was_repeated {
                     self.fail_attempt(AttemptFailure::NoQuorum);
@@ -261,13 +280,16 @@ impl LeaseMachine {
     /// differed and a repetition is allowed.
     fn fail_attempt(&mut self, failure: AttemptFailure) {
         self.round.live = false;
-        self.start_cleanup(false);
+        let count_replies = false;
+        self.start_cleanup(count_replies);
         if let Phase::Acquiring(acquiring) = &mut self.phase {
             acquiring.failure = failure;
         }
 
         if failure == AttemptFailure::Disagreed {
             self.stats.0.fencing_disagreements += 1;
+            // A lease with a shared counter, or a take-over, settles different numbers within the
+            // attempt, by raising the lower counters in a second step. Only other leases repeat.
             if !self.takes_second_step() {
                 let was_repeated = self.repeat_attempt();
                 if was_repeated {
@@ -302,6 +324,7 @@ impl LeaseMachine {
                 retry_at,
                 split_votes: split_votes.saturating_add(u8::from(is_split_vote)),
             }),
+            // A new pause begins, if the patience allows another attempt.
             Stage::Attempting(Attempt::Scheduled) | Stage::Pausing(_) | Stage::Reporting(_) => {
                 let retry_at = acquiring.plan_next_attempt(now, retry_delay, operation_timeout);
                 retry_at.map(|retry_at| Pause {
@@ -358,6 +381,8 @@ impl LeaseMachine {
         };
 
         let awaits_replies = self.now < *at && Tally::of(&self.nodes).pending > 0;
+        // The reason is certain if a quorum has said yes (too late, or with different fencing
+        // numbers), or if the refusals alone prevent one.
         let reason_may_change =
             awaits_replies && *failure == AttemptFailure::NoQuorum && !self.is_taken();
         if !reason_may_change {
@@ -438,8 +463,9 @@ impl LeaseMachine {
         };
         let mut quorum = self.round.failure(&self.spec, &self.nodes, self.now);
         if self.is_taking_over() {
-            // A refusal says that the key does not have the token of the ticket, and not that
-            // another client has it.
+            // A take-over acquires a lease that its holder has handed over with a ticket. As in an
+            // extension, a refusal then means that the expected token is gone, and not that another
+            // client has the key. So it is reported as an extension.
             quorum.operation = Operation::Extend;
         }
         AttemptReport { failure, quorum }

@@ -40,7 +40,8 @@ impl LeaseMachine {
                         retry_at,
                         split_votes: 0,
                     });
-                    // If the acquire is cancelled, no node counts as silent.
+                    // Nothing was sent yet. The report of a cancelled acquire calls a node silent
+                    // only after this deadline, so the deadline must never come.
                     machine.round.deadline = now.saturating_add(Duration::MAX);
                 }
                 None => machine.begin_attempt(Attempt::Scheduled),
@@ -83,6 +84,8 @@ impl LeaseMachine {
 
         acquiring.scheduled_attempts = attempts;
         acquiring.stage = Stage::Pausing(Pause { retry_at, ..pause });
+        // A hint says that the key at a node may have gone, and each node counts once in a pause.
+        // The next pause starts without hints, as it does after a real attempt.
         self.forget_hints();
         true
     }

@@ -16,6 +16,7 @@ impl LeaseMachine {
             _ => false,
         };
         let has_time = self.round.deadline.saturating_since(self.now) >= MIN_PAUSE;
+        // If another client's keys alone prevent a quorum, a new connection changes nothing.
         let may_help = has_time && self.nodes.iter().any(is_stale) && !self.is_taken();
 
         let Phase::Acquiring(acquiring) = &mut self.phase else {
@@ -27,7 +28,8 @@ impl LeaseMachine {
 
         acquiring.was_stale = true;
         acquiring.failure = AttemptFailure::NoQuorum;
-        self.start_cleanup(false);
+        let count_replies = false;
+        self.start_cleanup(count_replies);
         self.send_acquires(Some(self.round.deadline));
         true
     }

@@ -43,14 +43,20 @@ impl LeaseMachine {
         self.spec.shares_counter() || self.is_taking_over()
     }
 
-    /// Returns when to stop waiting for a node that could still end a disagreement: after a third
-    /// of the time, so that a repetition has the rest. After half of the time, that node is the
-    /// better chance.
+    /// Returns when to repeat an attempt whose quorum has given different numbers, although a
+    /// missing reply could still complete a quorum for one number. `None` if no such repetition is
+    /// planned.
+    ///
+    /// The reply is awaited for a third of the attempt's time, so that the repetition has the rest.
+    /// Once half of the time is over, the reply is more likely to come in time than those to a
+    /// repetition, and the result is `None` too.
     pub(in crate::lease) fn repetition_due(&self) -> Option<Instant> {
+        // A lease that proposes no number has one node or no fencing, so numbers cannot differ.
         self.proposer.proposal?;
         let Phase::Acquiring(acquiring) = &self.phase else {
             return None;
         };
+        // If a quorum has said yes and the round is still undecided, its numbers differ.
         let differs = self.round.live && Tally::of(&self.nodes).yes >= self.spec.quorum();
         if !differs || acquiring.repetitions >= MAX_REPETITIONS || self.takes_second_step() {
             return None;
@@ -115,7 +121,8 @@ impl LeaseMachine {
                 continue;
             };
             node.vote = if given > step.number {
-                // An earlier holder may have got the chosen number from this node.
+                // This counter has passed the chosen number, so the node may have given that number
+                // to an earlier holder. With its vote, two leases could get the same fencing token.
                 VoteState::not_counted("its fencing number is larger than the one that was chosen")
             } else if self.now < raise.deadline {
                 let to_this_node = Broadcast {
@@ -129,11 +136,14 @@ impl LeaseMachine {
             };
         }
 
+        // The raises are queued as fenced acquires. This range of command ids marks them, so that
+        // the driver sends the script that raises the counter in their place.
         step.ids.end = self.outbox.next_id();
         self.overrides.get_or_insert_default().second_step = Some(step);
     }
 
-    /// Chooses the largest number, if a quorum has given one.
+    /// Starts a second step for the largest number that any node has given, without commands yet.
+    /// Returns `None` until a quorum of nodes has given numbers, which need not be equal.
     fn begin_second_step(&self) -> Option<SecondStep> {
         let usable = |number: &FencingToken| number.get() <= LARGEST_RAISE;
         let numbers = || {

@@ -41,9 +41,11 @@ impl LeaseMachine {
                 Some(proposal) if *token == self.token() => Some(proposal),
                 // The command belongs to an earlier attempt.
                 Some(_) => Some(0),
+                // The script for several resources always takes a proposal.
                 None if resources.is_some() => Some(0),
                 None => None,
             },
+            // Only a fenced acquire takes a number.
             _ => None,
         };
 

@@ -1,4 +1,7 @@
 //! Keeps the state of one node during an attempt and the lease that follows.
+//!
+//! A *round* is one command to all nodes. A *repair* is a `SET NX` that stores the key of a held
+//! lease again at a node that lacks it.
 
 use super::extensions::{Extension, Extensions};
 use super::key_state::{KeyState, NO_COMMAND, PendingWrite};
@@ -163,8 +166,10 @@ impl NodeState {
                 }
             }
             Vote::No => self.reported_missing |= !extension.answered_out_of_order,
-            // The primary has executed it, so it comes before all later ones, also at the replicas.
+            // Only the confirmation of replicas is missing. The primary has executed the extension,
+            // and replicas keep its order, so it cannot shorten the ttl of a later one.
             Vote::Fault(fault) if fault.cause().kind() == CauseKind::NotReplicated => {}
+            // The node may still execute it after a later extension, and so replace that one's ttl.
             Vote::Fault(Fault::Unknown(_)) => self.add_uncertain(extension.ttl),
             Vote::Fault(Fault::NotExecuted(_)) => {}
         }

@@ -2,6 +2,9 @@
 //!
 //! The log has one entry for each node and attempt. An entry stays until no reply can make another
 //! delete necessary.
+//!
+//! A delete can overtake the acquire whose key it is to remove, and is then sent a second time. A
+//! *repair* is an acquire that stores the key of a held lease again at a node that lacks it.
 
 use alloc::collections::VecDeque;
 
@@ -134,8 +137,11 @@ impl CleanupLog {
         }
     }
 
-    /// Takes in the reply to `id`. Returns `None` if there is no entry at `position`. If a second
+    /// Takes in the reply to `id`, and removes the entry if it needs no further reply. If a second
     /// delete is necessary, `resend` sends it and returns its id.
+    ///
+    /// Returns which command of which attempt was answered, so that the caller can count the vote.
+    /// Returns `None` if there is no entry at `position`.
     pub(in crate::lease) fn on_reply(
         &mut self,
         position: usize,
@@ -161,6 +167,8 @@ impl CleanupLog {
                 let may_return = entry.repair && entry.acquire != AcquireState::Settled;
                 is_gone_for_good = matches!(vote, Vote::Yes(_)) && !may_return;
                 entry.delete_id = NO_COMMAND;
+                // If the key is gone for good, this state does not last: the entry is removed
+                // below.
                 entry.delete = DeleteState::MayHaveMissed;
             }
         }

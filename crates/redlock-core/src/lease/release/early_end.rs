@@ -1,4 +1,7 @@
 //! Remembers a lease that ended before its `hold_at_least` did.
+//!
+//! The *span* is the time of `hold_at_least`. A *delayed release* gives the keys the rest of the
+//! span as their ttl, instead of deleting them.
 
 use alloc::boxed::Box;
 

@@ -99,8 +99,12 @@ impl LeaseMachine {
             && self.round.operation == Operation::Extend
     }
 
-    /// Forgets the keys. Extensions without a reply are awaited as deletes are: the driver cancels
-    /// the commands of a machine that is settled, and the slower nodes would not keep the ticket.
+    /// Forgets the keys without deleting them, because the receiver needs them.
+    ///
+    /// The extension that has prepared the hand-over may still be on its way to the slower nodes.
+    /// The driver cancels the commands of a machine that awaits no reply, and the keys at those
+    /// nodes would then expire early. So each such extension is entered in the cleanup log as if it
+    /// were a delete: that awaits its reply, and sends nothing.
     fn leave_keys(&mut self) {
         let forget_at = self
             .operation_deadline()

@@ -31,7 +31,9 @@ impl LeaseMachine {
         self.keep_until = None;
     }
 
-    /// Records that the lease ends, if its span lasts longer. The release must be the next command.
+    /// Records that the lease ends before the span of `hold_at_least`, if it does. Its deletes then
+    /// become releases that give the keys the rest of the span as their ttl. The release must be
+    /// the next command, because its id tells it from the extensions before it.
     pub(in crate::lease) fn record_early_end(&mut self) {
         let Some(until) = self.keep_until.take() else {
             return;
@@ -41,14 +43,17 @@ impl LeaseMachine {
         }
 
         let release = DelayedRelease::new(self.token().replacement(), until);
+        // A holder is a node that has our key, and no command under way that could store it again.
         let holds = |node: &NodeState| {
             node.key() == KeyState::Granted
                 && node.may_hold()
                 && node.pending_write() == PendingWrite::Nothing
         };
 
-        // Other nodes than the holders may get a second release. If it finds its work done, it
-        // writes nothing that replicas could confirm.
+        // A holder's yes to the release always counts, and that of another node only before
+        // `valid_until`. Another node may get the release twice, and the second may say yes without
+        // a write that replicas could confirm. So if replicas must confirm, `valid_until` is the
+        // present time, and only holders count.
         let needs_replicas = self.spec.config().replicas() > 0;
         let valid_until = if needs_replicas {
             None

@@ -1,4 +1,10 @@
 //! Deletes our keys: releases the lease, and cleans up after failed attempts.
+//!
+//! A lease that is released before the end of `hold_at_least` (its *span*) has an `early_end`. Its
+//! deletes become *delayed releases*, which give the keys the rest of the span as their ttl. A
+//! *repair* stores the key of a held lease again at a node that lacks it. The `release_view` of a
+//! node says whether it had our key when the release began, and whether an acquire or a repair may
+//! still store it.
 
 pub(super) mod cleanup;
 pub(super) mod early_end;
@@ -55,12 +61,14 @@ impl LeaseMachine {
                     machine.now,
                     machine.operation_deadline(),
                 );
-                machine.start_cleanup(true);
+                let count_replies = true;
+                machine.start_cleanup(count_replies);
                 machine.phase = Phase::Releasing;
                 Ok(())
             }
             Phase::Lost(_) => {
-                machine.start_cleanup(false);
+                let count_replies = false;
+                machine.start_cleanup(count_replies);
                 machine.end_release(Event::Released(ReleaseOutcome::AlreadyExpired));
                 Ok(())
             }
@@ -116,12 +124,21 @@ impl LeaseMachine {
         reply: Result<Reply, Fault>,
     ) {
         let vote = match self.cleanup.command(position, id) {
-            AnsweredCommand::Acquire => self.interpret_acquire(false, reply),
-            AnsweredCommand::Repair => self.interpret_acquire(true, reply),
+            AnsweredCommand::Acquire => {
+                let is_repair = false;
+                self.interpret_acquire(is_repair, reply)
+            }
+            AnsweredCommand::Repair => {
+                let is_repair = true;
+                self.interpret_acquire(is_repair, reply)
+            }
             AnsweredCommand::Delete => interpret_kind(Kind::CompareAndDelete, reply),
         };
+        // A late reply to an acquire may have a fencing number, which the next attempt should
+        // exceed.
         self.proposer.observe(&vote);
 
+        // The log calls this if the acquire may have been executed after the first delete.
         let resend_delete = |node: NodeId, attempt| {
             let delete = Broadcast {
                 deadline: self.now.saturating_add(self.spec.operation_timeout()),
@@ -137,12 +154,14 @@ impl LeaseMachine {
         let answered = self.cleanup.on_reply(position, id, &vote, resend_delete);
 
         match (answered, &self.phase) {
-            // Late replies to earlier attempts say nothing about this lease.
+            // A release counts only the replies for the token that it releases.
             (Some(answered), Phase::Releasing) if answered.attempt == self.attempt => {
                 self.on_release_reply(answered, id, vote);
             }
-            // This sets a vote only if the reply is to an acquire of the attempt that failed last.
+            // A late reply to the acquire of the last attempt is added to the report of its
+            // failure. `explain_failure` takes no vote from other replies.
             (Some(answered), Phase::Acquiring(_)) => self.explain_failure(answered.node, id, vote),
+            // No request waits for this reply, so only the log needed it.
             _ => {}
         }
     }
@@ -161,6 +180,7 @@ impl LeaseMachine {
                 }
             }
 
+            // The acquire may have come after the first delete, so the second one decides the vote.
             if let Some(delete) = reply.second_delete {
                 node.vote = VoteState::Pending(delete);
             }
@@ -180,6 +200,7 @@ impl LeaseMachine {
         if let Some(end) = self.early_end.as_deref()
             && end.attempt == self.attempt
         {
+            // This release is delayed, and a node without our key keeps nothing locked.
             tally.count_only_confirmed(&self.nodes, in_time, end, self.now);
         }
 
