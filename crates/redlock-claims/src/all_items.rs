@@ -55,6 +55,7 @@ impl<R: Runtime> Claims<R> {
         older_than: Duration,
         deleted: &mut u64,
     ) -> Result<(), Error> {
+        // `dead` selects the dead letters: the items that were set aside.
         self.all_steps(
             &scripts::CLEAR,
             b"dead",
@@ -118,13 +119,16 @@ impl<R: Runtime> Claims<R> {
     /// As for [`remove`](Self::remove). The step that has failed is not counted.
     #[doc(hidden)]
     pub async fn clear(&self, deleted: &mut u64) -> Result<(), Error> {
-        // Workers move items that they do not get only to lists that come later here.
+        // While a worker searches for an item, it may move others from `ready` or `claimed` to
+        // `later`, or from any of these to `failed`. In this order, it moves none to a list that is
+        // cleared already.
         for list in ["ready", "claimed", "later", "failed"] {
             let before = *deleted;
             let mut left = self.clear_some(list, deleted).await?;
 
-            // Producers may add items as fast as they are deleted. After twice the length, those
-            // from before are gone.
+            // Producers may add items as fast as they are deleted, so the list may never be empty.
+            // The loop therefore ends after twice the length that the list had at first. By then
+            // the items from before this call are gone.
             let length = left.saturating_add(*deleted - before);
             let max_deleted = length.saturating_mul(2);
             while left > 0 && *deleted - before < max_deleted {

@@ -219,6 +219,7 @@ impl<R: Runtime> Claim<R> {
 
         match within(&queue.scripts, limit, accepted).await {
             Some(Ok(true)) => Ok(()),
+            // The server has refused the end, or has not replied in time.
             _ => Err(lost.into()),
         }
     }

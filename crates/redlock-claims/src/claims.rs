@@ -115,7 +115,8 @@ impl<R: Runtime> Claims<R> {
         )
     }
 
-    /// Checks the name and the settings, and makes a handle. Without an `owner`, it is its own.
+    /// Checks the name and the settings, and makes a handle. Closing `owner` closes this handle
+    /// too. Without one, the handle's new manager is the owner.
     fn build(
         parent: &Manager<R>,
         scripts: ScriptRunner<R>,
@@ -175,7 +176,8 @@ impl<R: Runtime> Claims<R> {
                 Ok(lease) => break lease,
                 // To the lock, a claim that finds no item is a key that is taken.
                 Err(LeaseError::NotAcquired(failure)) if failure.is_taken() => {}
-                // A worker ends at one error, whether `close` finds it asking or waiting.
+                // Closing the queue cancels an acquire under way. A worker gets `Closed` for
+                // that too, so that it has one error to end at, whenever the queue is closed.
                 Err(LeaseError::NotAcquired(failure))
                     if failure.reason == NotAcquiredReason::Cancelled =>
                 {

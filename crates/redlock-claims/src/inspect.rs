@@ -85,6 +85,8 @@ impl<R: Runtime> Claims<R> {
 
             for entry in page {
                 let (position, item) = list.read_entry(entry).ok_or(Error::Server(unexpected()))?;
+                // An entry whose payload was deleted has no item, but the next page begins behind
+                // it.
                 if let Some(mut item) = item {
                     item.position = Some(position.clone());
                     found.push(item);
@@ -187,6 +189,7 @@ impl List {
         let position = [score.clone(), member.clone()];
         let time = read_time(score);
 
+        // For a deleted payload, the script replies only the score and the member.
         let Ok([_, member, payload, attempt, extra]) = <[Reply; 5]>::try_from(fields) else {
             return Some((position, None));
         };

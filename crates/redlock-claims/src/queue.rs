@@ -1,5 +1,7 @@
 //! One queue on the server: chooses the script for each command of its claims, and reads the
 //! replies.
+//!
+//! An *urgent* call is sent without waiting for the test of an idle connection.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -44,6 +46,7 @@ impl<R: Runtime> Queue<R> {
         config: &Config,
     ) -> Self {
         let [items, ready, _, claimed, _, added] = keys.all();
+        let is_urgent = false;
         let attempts = config.attempts().get();
 
         Self {
@@ -53,7 +56,7 @@ impl<R: Runtime> Queue<R> {
                 &scripts::COMPLETE,
                 &[items, ready, claimed, added],
                 &[],
-                false,
+                is_urgent,
             ),
             parent,
             scripts,
@@ -95,8 +98,10 @@ impl<R: Runtime> Queue<R> {
         replies
     }
 
-    /// Takes the item out of the reply to a claim. To the machine of the lease, an empty queue is a
-    /// key that is taken.
+    /// Keeps the item from the reply to a claim in `tokens`, where the caller collects it.
+    ///
+    /// A claim is a fenced lease, so this returns the reply that a fenced acquire would have: the
+    /// fencing token, or for an empty queue 0, as for a key that is taken.
     fn on_claim(
         &self,
         token: Token,
@@ -105,6 +110,7 @@ impl<R: Runtime> Queue<R> {
     ) -> Result<Reply, Fault> {
         let now = self.scripts.runtime().now();
         let until = now.saturating_add(ttl.as_duration());
+        // If the token has certainly got no item, its end needs no script that gives one back.
         let note_no_item = || self.tokens.on_reply(now, until, token, None);
 
         match reply {
@@ -122,6 +128,8 @@ impl<R: Runtime> Queue<R> {
                 note_no_item();
                 Err(fault)
             }
+            // The server may have handed out an item. Nothing is noted, so the end of the token
+            // sends the script that gives it back.
             reply => reply,
         }
     }
@@ -159,9 +167,10 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
     }
 
     fn prolong(&self) -> (ClaimCall, PendingCall) {
+        let is_urgent = false;
         let Keys { items, claimed, .. } = &self.keys;
         (
-            ClaimCall::new(&scripts::PROLONG, &[items, claimed], &[], false),
+            ClaimCall::new(&scripts::PROLONG, &[items, claimed], &[], is_urgent),
             PendingCall::Prolong,
         )
     }
@@ -210,7 +219,7 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
     }
 
     /// Takes the item out of the reply to a claim, or tells the caller whether its end was
-    /// accepted.
+    /// accepted. Returns the reply to pass on to the lease behind the claim.
     fn on_reply(&self, pending: PendingCall, reply: Result<Reply, Fault>) -> Result<Reply, Fault> {
         match pending {
             PendingCall::Claim(token, ttl) => self.on_claim(token, ttl, reply),
@@ -251,11 +260,12 @@ fn claim_call(keys: &Keys, attempts: u32, proposal: u64) -> ClaimCall {
     let attempts = attempts.to_string();
     let proposal = proposal.to_string();
 
+    let is_urgent = false;
     ClaimCall::new(
         &scripts::CLAIM,
         &[items, ready, later, claimed, failed],
         &[attempts.as_bytes(), proposal.as_bytes()],
-        false,
+        is_urgent,
     )
 }
 

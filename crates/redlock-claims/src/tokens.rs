@@ -97,6 +97,7 @@ impl Tokens {
         });
         match std::mem::replace(entry, delivered) {
             Entry::Replied { item, .. } => Some(item),
+            // No item waits for this token, so the entry is put back as it was.
             other => {
                 *entry = other;
                 None

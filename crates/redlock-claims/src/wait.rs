@@ -57,6 +57,8 @@ impl<R: Runtime> Claims<R> {
         while turn.is_some() && !is_final(&claimed) && runtime.now() < end {
             // Either the queue was empty, or the claim has failed with a transient error.
             let is_empty = claimed.is_ok();
+            // The reply of an empty queue says when a delay ends or a claim runs out. No change of
+            // a key announces that, so the wait must end by then.
             let due = if is_empty {
                 self.queue.next_due()
             } else {
@@ -79,6 +81,7 @@ impl<R: Runtime> Claims<R> {
             claimed = self.try_claim().await;
         }
 
+        // Only the first in line learns of new items. If several have come, it wakes the others.
         let was_in_line = waiter.is_in_line();
         drop(waiter);
         if was_in_line && matches!(claimed, Ok(Some(_))) {

@@ -64,6 +64,7 @@ impl<'a> BulkAdd<'a> {
 
         self.inputs.push(Input::First(index));
         self.distinct.push((id, payload));
+        // After a failed batch nothing more is sent, so the item has its result at once.
         if let Some(error) = &self.failure {
             self.results.push(Err(error.clone()));
         }

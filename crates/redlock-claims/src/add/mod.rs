@@ -135,7 +135,8 @@ impl<R: Runtime> Claims<R> {
             self.add_batch(&mut bulk).await;
         }
 
-        // If an item has failed, the call may have waited for nothing, and its caller repeats it.
+        // A call can fail without ever waiting. If its caller repeats it in a loop, no other task
+        // would get to run on this thread. So it yields after a failure.
         let results = bulk.finish();
         if results.iter().any(Result::is_err) {
             yield_now().await;
@@ -183,8 +184,9 @@ impl<R: Runtime> Claims<R> {
         }
     }
 
-    /// Sends as many of the first items as there is room for. Returns their number, and a digit for
-    /// each.
+    /// Sends as many of the first items as there is room for in one request. Returns how many were
+    /// sent, also after an error, and a digit for each of them: `1` if it is new, `0` if its id is
+    /// known.
     async fn add_first(
         &self,
         call: &ScriptCall,

@@ -160,7 +160,7 @@ impl Queue {
                     is_last: first.any(|(end, _)| *end > now),
                 }
             }
-            // Each item of a model is in a list.
+            // The key `items` asks for the stored items that are in no list. The model has none.
             _ => Chunk {
                 ids: Vec::new(),
                 list_length: 0,

@@ -13,9 +13,10 @@ use super::suspects::FirstLater;
 
 impl Queue {
     /// Gives the next item to `token`, with a fencing token of at least `proposal`. On the way it
-    /// sets aside items without attempts, and puts off suspects.
+    /// sets aside items that have no attempt left, and puts off suspects.
     ///
-    /// Replies the item, or else when to ask again: 0 if it has skipped too many items.
+    /// Replies the item, or else in how many milliseconds to ask again: 0 if it has skipped too
+    /// many items, and -1 if none will become due.
     pub(super) fn claim(
         &mut self,
         step: &Step,
@@ -24,11 +25,14 @@ impl Queue {
         max_attempts: i64,
         proposal: i64,
     ) -> Result<Reply, ServerError> {
+        // It is a suspect's turn if none is claimed, and the last item handed out was not one.
         let may_go_alone = !self.runs_one_alone(step.now);
         let is_turn_of_suspect = may_go_alone && !self.was_alone;
         let mut put_off = 0;
 
         for _ in 0..MAX_SKIPPED {
+            // There are two candidates: the first suspect that was put off, and the next other
+            // item. The other item goes first, unless it is the suspect's turn.
             let later = self.first_later(step.now);
             let suspect = match &later.suspect {
                 Some((_, id)) if may_go_alone => Some(Arc::clone(id)),
@@ -44,7 +48,8 @@ impl Queue {
                 return Err(ServerError::new("ERR", "the token has an item"));
             }
 
-            // If there is no other item, a suspect that was put off need not wait for its turn.
+            // The other item may turn out to be a suspect too, and must then wait for its turn. If
+            // there is no other item, a suspect that was put off need not wait any longer.
             let may_put_off = other.is_some() && !is_turn_of_suspect;
             let taken = match other.or(suspect) {
                 Some(id) => self.take(step, &id)?,
@@ -67,6 +72,7 @@ impl Queue {
                 continue;
             }
 
+            // `goes_alone` says whether the item has had enough attempts to be suspected.
             let is_suspect =
                 (has_run_out || item.has_crashed) && goes_alone(attempts, max_attempts);
             if is_suspect && may_put_off {
@@ -114,7 +120,9 @@ impl Queue {
     /// Chooses the next id, without the suspects that are put off: that of a claim that has run
     /// out, then one that was given back, then delayed and ready items in turns.
     ///
-    /// With `avoids_suspects`, the places where further suspects may be come last.
+    /// `avoids_suspects` reverses the order, so that a long row of suspects does not hold up all
+    /// other items. New suspects are among the claims that have run out, and at the front of
+    /// `ready`.
     fn choose_other(
         &mut self,
         step: &Step,
@@ -137,12 +145,14 @@ impl Queue {
         }
 
         let ready_item = ready.as_ref().and_then(|id| self.items.get(id));
+        // An item with `attempts` was given back, and does not wait for a turn.
         let ready_is_new = ready_item.is_some_and(|item| item.attempts.is_none());
         let must_take_turns = ready_is_new && delayed.is_some();
         if !must_take_turns {
             return Ok(ready.or(delayed));
         }
 
+        // The script stores whose turn it is, which is a write.
         step.check_writable()?;
         let next = if self.is_turn_of_ready {
             ready

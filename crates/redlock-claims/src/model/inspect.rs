@@ -1,6 +1,10 @@
 //! Models the scripts that only read a queue.
 //!
 //! A *suspect* is an item that may have crashed its workers. One of them is claimed at a time.
+//!
+//! `ready` has the items that wait for a worker. `later` has the suspects that wait, and then the
+//! delayed items by the time at which they are due. `claimed` is ordered by the end of the claims,
+//! after which their items can be claimed again.
 
 use std::ops::Bound;
 

@@ -137,6 +137,7 @@ impl Queue {
             self.put(id, item);
         }
 
+        // If the item was set aside, it is queued again. Otherwise this does nothing.
         self.revive(step, id)?;
         Ok(false)
     }
@@ -168,6 +169,7 @@ impl Queue {
         };
         self.completed += 1;
 
+        // A claim sets `attempts`, and only an update resets it while the claim lasts.
         let was_updated = item.attempts.is_none();
         if was_updated {
             item.place = step.offer(0);
@@ -211,7 +213,8 @@ impl Queue {
             step.offer(delay)
         };
 
-        // An item that is given back goes to the front of `ready`. Suspects must not pile up there.
+        // An item that is given back goes to the front of `ready`, where many suspects would hold
+        // up all other items. So if `ready` is long enough for that, a suspect waits in `later`.
         let is_suspect = is_dropped && goes_alone(attempts, max_attempts);
         let is_ready = matches!(item.place, Place::Ready(_));
         if is_suspect && is_ready && self.ready.len() >= MAX_SUSPECTS_IN_A_ROW {

@@ -83,9 +83,12 @@ fn run(
         (QueueScript::Revive, [id, ..]) => queue.revive(step, id).map(one_or_zero),
         (QueueScript::Remove, [id, ..]) => queue.remove(step, id).map(one_or_zero),
         (QueueScript::ReviveOldest, [count, _]) => queue.revive_oldest(step, number(count)?),
+        // Three arguments clear a list. Four clear the items that were set aside `age` ago or
+        // earlier.
         (QueueScript::Clear, [key, _, _]) => queue.clear(step, key),
         (QueueScript::Clear, [_, cursor, age, _]) => {
-            // The first run turns the age into a time, which later runs get as their cursor.
+            // The first run turns the age into a time, which later runs get as their cursor. The
+            // limit is exclusive, so 1 ms is added to include the items of exactly that age.
             let limit = if cursor == b"0" {
                 step.now + 1 - number(age)?
             } else {
