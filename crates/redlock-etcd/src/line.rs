@@ -121,6 +121,8 @@ impl Lines {
     ) -> Result<bool, CallError> {
         let turn = self.take_turn(key);
         if turn == Turn::FirstAndFree {
+            // A watch has just reported the key as free, and no waiter is ahead. That saves the
+            // read.
             return Ok(false);
         }
 
@@ -159,7 +161,8 @@ impl Lines {
     }
 
     /// Stays in the line, and returns only after an error. Stores the etcd lease in `lease` before
-    /// a place can have it, so that the caller can revoke it after dropping this future.
+    /// a place can have it, so that the caller can revoke it after dropping this future. The result
+    /// is always `None`: the `Option` is only there for `?`.
     async fn wait(
         &self,
         key: &Arc<str>,
@@ -186,7 +189,7 @@ impl Lines {
     }
 
     /// Creates a place with this etcd lease, and reports when it has become the first. Returns only
-    /// after an error.
+    /// after an error. The result is always `None`: the `Option` is only there for `?`.
     async fn hold_place(
         &self,
         key: &Arc<str>,
@@ -194,9 +197,17 @@ impl Lines {
         is_first: &Sender<bool>,
     ) -> Option<Infallible> {
         let place = [place(key, lease).into()];
+        let place_to_delete = None;
         let created = self
             .keys
-            .create(&place, &[], lease, None, &mut Tries::default(), self.end())
+            .create(
+                &place,
+                &[],
+                lease,
+                place_to_delete,
+                &mut Tries::default(),
+                self.end(),
+            )
             .await;
         let Ok(Acquired::At(revision)) = created else {
             return None;
@@ -226,6 +237,7 @@ impl Lines {
 
             let deleted = watch(Arc::clone(&self.cluster), ahead.key.clone())
                 .any(|value| ready(value.is_none()));
+            // `deleted` is false if the watch has ended early. Then only the reads go on.
             tokio::select! {
                 true = deleted => {}
                 read = self.read_until_deleted(&ahead.key) => read?,

@@ -63,6 +63,7 @@ impl KeyReader {
 
         let mut reads = 0;
         while let Some(key) = self.call(&range, end).await?.kvs.pop() {
+            // A key without an etcd lease never expires.
             if key.lease == 0 {
                 return Ok(Some(HeldKey {
                     value: key.value,
@@ -112,8 +113,9 @@ impl KeyReader {
         let with_lease = reply.kvs.iter().filter(|found| found.lease != 0);
         let mut keys: Vec<_> = with_lease.map(|found| found.key.clone()).collect();
         if keys.is_empty() {
-            // etcd 3.7 reports no lease in a range of keys only. With their values, a page could
-            // have gigabytes.
+            // Either no key has an etcd lease, or this is etcd 3.7, which reports no leases if
+            // values are not read. With its values a page could have gigabytes, so etcd is asked
+            // separately which keys have a lease.
             keys = self.find_expiring(&reply.kvs, limit).await?;
         }
 
@@ -158,6 +160,7 @@ impl KeyReader {
             return Ok(false);
         };
 
+        // This transaction writes nothing. It succeeds if no key in the range has a lease.
         let question = transaction::none_expires(&first.key, &last.key);
         let end = self.cluster.after(limit);
         let reply = self

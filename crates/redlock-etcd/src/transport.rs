@@ -143,8 +143,8 @@ impl EtcdTransport {
             if let Some(index) = self.keys.first_taken(resources, end).await? {
                 return Ok(Acquired::Taken(index));
             }
-            // With several keys it may have no room for that. The place then goes when the caller
-            // leaves the line.
+            // etcd limits the operations of a transaction, and several keys may use all of them. So
+            // the place is not deleted here, but when the caller leaves the line.
             None
         };
 

@@ -153,10 +153,11 @@ pub(crate) async fn watch(
     })))
 }
 
-/// Sends one request on a stream, whose requests end when the sender is dropped.
+/// Sends one request on a stream. Returns a sender whose drop ends the requests, and the responses.
 ///
-/// etcd's proxy stops replying when the requests end. But hyper keeps a stream open while they go
-/// on.
+/// The caller keeps the sender while it needs responses, because etcd's proxy stops replying when
+/// the requests end. It must drop the sender afterwards, because hyper keeps the stream open until
+/// they end.
 async fn open_stream<T: Message + 'static, R: Message + Default + 'static>(
     channel: Channel,
     path: &'static str,

@@ -89,6 +89,8 @@ impl Channels {
         let mut steps = Vec::new();
         for (_, connector) in &self.endpoints {
             let Some(step) = connector.step() else {
+                // This member is not being connected to, so connecting does not explain the
+                // timeout.
                 return cause;
             };
             steps.push(step);

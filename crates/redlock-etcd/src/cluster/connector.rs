@@ -74,11 +74,13 @@ impl Connector {
             .ok_or(io::ErrorKind::Unsupported)?;
 
         self.set_step(Some(ConnectStep::LookUp));
+        // If DNS fails or is slow, the addresses of the last look-up are used.
+        let may_fall_back = true;
         let resolved = self.resolver.resolve(
             &self.runtime,
             (host, uri.port_u16().unwrap_or(0)),
             look_up,
-            true,
+            may_fall_back,
         );
         let resolved = resolved.await.map_err(io_error_with)?;
 

@@ -152,6 +152,8 @@ fn effect_of_reply(status: &Status) -> Effect {
         // etcd's grpc-proxy passes on the text without the code. It may have sent the request more
         // than once.
         Code::Unknown if says(ABOUT_TOKEN) || says(ABOUT_REQUEST) => Effect::UnknownAndFinal,
+        // After other errors, such as a timeout or a change of the leader, the request may still be
+        // committed, and another member may give a reply.
         _ => Effect::Unknown,
     }
 }

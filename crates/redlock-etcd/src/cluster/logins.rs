@@ -45,11 +45,12 @@ impl Logins {
         }
     }
 
-    /// Waits for the logins at all members, and returns the first token or final error. A transient
-    /// error is returned only if it comes from `member`.
+    /// Waits for the logins that are under way, and returns the first token or final error. A
+    /// transient error is returned only if it comes from `member`, because the caller holds it
+    /// against that member.
     ///
-    /// The caller has seen `member` run at `now`. It gets a login only if no member that runs has
-    /// one, or an urgent one is late. If the future is dropped, the login goes on.
+    /// The caller has seen `member` run at `now`. [`send_if_due`](Self::send_if_due) decides
+    /// whether it gets a login too. If the future is dropped, the logins go on.
     pub(super) async fn ask(
         &self,
         member: usize,
@@ -63,6 +64,8 @@ impl Logins {
 
             let error = match reply {
                 Ok(token) => {
+                    // From here on leases may be held, and their renewals would wait for the next
+                    // login.
                     self.is_urgent.store(true, Ordering::Relaxed);
                     self.clear();
                     return Ok(token);
@@ -97,8 +100,10 @@ impl Logins {
 
         let is_late = |login: &Login| now.saturating_since(login.seen_at) >= LOGIN_TIMEOUT;
         if let Some(own) = sent.iter_mut().find(|login| login.member == member) {
-            // A member that runs gets more time, unless leases depend on the login: it may have
-            // passed it to a leader that has died, and then says so only after 7 s.
+            // The member runs, so it is probably still hashing the password, and its login gets
+            // more time. But it may also have passed the login to a leader that has died, and says
+            // so only after 7 s. Held leases cannot wait for that, so an urgent login gets no more
+            // time: it becomes late, and another member is asked.
             if !self.is_urgent.load(Ordering::Relaxed) {
                 own.seen_at = now;
             }

@@ -89,15 +89,18 @@ impl Cluster {
         }
     }
 
-    /// Fails if a reply is from another cluster, while a member is reached at its last address
-    /// because DNS gives no answer. The next request then begins with another member, on a new
-    /// connection.
+    /// Checks the cluster id of a reply, and remembers a new one.
+    ///
+    /// While DNS gives no answer, members are reached at their last addresses, which may belong to
+    /// another cluster by then. So a new id is an error during that time, and the next request
+    /// begins with another member, on a new connection.
     pub(crate) fn check_id(&self, id: u64) -> Result<(), CallError> {
         if id == self.id.load(Ordering::Relaxed) {
             return Ok(());
         }
 
         let Some(cause) = self.channels.dns_failure() else {
+            // DNS works, so this is the cluster that the names of the members stand for.
             self.id.store(id, Ordering::Relaxed);
             return Ok(());
         };
@@ -204,7 +207,8 @@ impl Cluster {
             let reply = tokio::select! {
                 biased;
                 reply = reply => reply,
-                // The requests that are given up stay in `tries`.
+                // The silent token was replaced, so the request starts over. Its copies with the
+                // old token may still be executed, and `tries` goes on counting them.
                 replaced = replaced, if token.is_some() => {
                     replaced?;
                     continue;
@@ -219,9 +223,10 @@ impl Cluster {
                     }
                     is_repeated = true;
                 }
-                // Neither a transient error nor a keep-alive, whose token etcd does not check,
-                // shows that the token works.
+                // All other results are returned. Those that show that the token works also reset
+                // the time of its silence (`on_reply`). A transient error does not show that.
                 Err(error) if !error.is_final => return Err(error),
+                // Nor does a keep-alive, the only call on a stream: etcd does not check its token.
                 reply if C::IS_STREAM => return reply,
                 reply => {
                     auth.on_reply();
@@ -254,7 +259,8 @@ impl Cluster {
     ) -> Result<AuthToken, CallError> {
         let has_choice = self.channels.get()?.len() > 1;
 
-        // The caller whose turn it is may have a later deadline.
+        // One caller logs in at a time. That one may have a later deadline, so the wait for it is
+        // limited to ours.
         let _turn = self
             .until(end, auth.turn.acquire())
             .await
@@ -266,8 +272,11 @@ impl Cluster {
         }
 
         let send = |member, channel| self.log_in_at(auth, member, channel, has_choice);
+        // A silent member does not get the login again, and each token counts as a success.
+        let is_write = false;
+        let is_no: fn(&AuthToken) -> bool = |_| false;
         let token = self
-            .ask_members(send, false, |_| false, &mut Tries::default(), end)
+            .ask_members(send, is_write, is_no, &mut Tries::default(), end)
             .await?;
         auth.on_login(token.clone());
         Ok(token)
@@ -286,7 +295,8 @@ impl Cluster {
             if has_choice {
                 // This cheap request tells a busy member from a frozen one. Some versions refuse it
                 // without a token, which also shows that the member runs.
-                let status = api::call(channel.clone(), StatusRequest {}, None).await;
+                let no_token = None;
+                let status = api::call(channel.clone(), StatusRequest {}, no_token).await;
                 if let Err(error) = status.map_err(TryError::from)
                     && error.is_about_member()
                 {
@@ -329,6 +339,7 @@ impl Cluster {
                 break;
             }
 
+            // Send the next copy if it is due. Otherwise wait for a reply until it is.
             let next = match refusal {
                 Some(_) => None,
                 None => schedule.next(),
@@ -358,6 +369,7 @@ impl Cluster {
                         return Ok(reply);
                     }
 
+                    // This copy has changed nothing. The others get one more reply timeout at most.
                     tries.rule_out(sent);
                     refusal = Some(reply);
                     end = end.min(self.runtime.now().saturating_add(schedule.reply_timeout()));

@@ -152,8 +152,10 @@ impl Releases {
     async fn write(self: Arc<Self>, release: Release, end: Instant) -> Result<bool, Fault> {
         let mut tries = Tries::default();
         let error = match self.execute(&release, &mut tries, end).await {
-            // A try without a reply may have deleted the keys, so the lease cannot be called lost.
             Ok(Released::Nothing) if tries.may_be_executed() => {
+                // The token is gone, but an earlier try without a reply may have deleted it.
+                // `false` would say that the lease was lost, so the outcome is reported as unknown,
+                // as after a broken connection. Nothing is left to repeat.
                 CallError::permanent(Cause::new(CauseKind::Disconnected))
             }
             Ok(released) => return Ok(released == Released::All),
@@ -168,6 +170,7 @@ impl Releases {
                 self.repeat(&release, tries).await;
                 drop(place);
             });
+            // The task may still release the keys, even if no try so far was executed.
             return Err(Fault::Unknown(error.cause));
         }
 

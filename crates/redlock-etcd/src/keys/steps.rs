@@ -7,6 +7,9 @@
 //!
 //! Keys that were acquired together share that etcd lease, and revoking it deletes all of them. So
 //! each later step must name them all, as the commands of a lease do.
+//!
+//! `end` is the deadline of a step. `tries` records whether one of its writes may have been
+//! executed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -121,7 +124,7 @@ impl Keys {
     }
 
     /// Gives the keys a new lease if all have this value. Starts over if one changes between the
-    /// read and the write.
+    /// read and the write. Returns false if a key lacks the value, so that our lease is lost.
     pub(crate) async fn extend(
         &self,
         keys: &[Arc<str>],
@@ -137,8 +140,9 @@ impl Keys {
                 return Ok(false);
             }
 
-            // The ttl is taken after the read. If a later extension has written `old`, the new
-            // lease begins later than that one's, and is not shorter.
+            // A later extension may have overtaken this one, and its time must not be shortened.
+            // `ttl()` is the longest ttl of this extension and all that have begun since. It is
+            // taken after the read, so that it includes the extension that has written `old`.
             let ttl = extension.ttl();
             let is_replaced = self.replace(&old, value, ttl, tries, end).await?;
             if is_replaced {
@@ -213,6 +217,7 @@ impl Keys {
                 .count()
         };
 
+        // Revoke the etcd lease that the keys do not have: the new one, or the old one.
         if replaced == 0 {
             self.revoke(lease);
         } else {
