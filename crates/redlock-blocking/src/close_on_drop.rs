@@ -33,10 +33,11 @@ impl CloseOnDrop {
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         if background::is_forked() {
-            // A handle that is never dropped keeps the connections open.
+            // The connections are the parent's too, so the child must not close them. A handle that
+            // is never dropped keeps them open.
             mem::forget(self.manager.clone());
         } else if background::is_started() {
-            // Otherwise there is no lease, and no reason to start the thread.
+            // If the thread has not started there is no lease, and closing would only start it.
             self.close();
         }
     }

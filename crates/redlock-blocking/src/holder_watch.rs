@@ -35,6 +35,7 @@ impl HolderWatch {
     /// watch then goes on.
     pub fn next_within(&mut self, limit: Duration) -> Option<Result<Option<Holder>, Error>> {
         if is_forked() {
+            // The background thread runs only in the parent. Fail once, and then end the iteration.
             return self.watch.take().map(|_| Err(Error::NoRuntime));
         }
 

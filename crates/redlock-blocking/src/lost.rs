@@ -71,6 +71,7 @@ impl Lost {
         while !held.is_empty() {
             match select_all(held).await {
                 (Some(reason), ..) => return LeaseEnd::Lost(reason),
+                // This lease was released.
                 (None, _, others) => held = others,
             }
         }

@@ -120,7 +120,8 @@ fn start() -> Result<(), NotRunning> {
 
 /// Spawns the thread, and waits until it has its reactor.
 fn spawn_thread() -> io::Result<()> {
-    // `async-io` panics if it lacks the three file descriptors of its reactor.
+    // `async-io` panics if it lacks the three file descriptors of its reactor. Opening and closing
+    // four turns such a shortage into an error.
     drop([io::pipe()?, io::pipe()?]);
 
     let (has_reactor, started) = mpsc::sync_channel(1);

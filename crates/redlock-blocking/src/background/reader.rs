@@ -128,6 +128,7 @@ impl Socket {
                 return;
             }
         }
+        // The socket is readable again and nothing is registered, so the task must read now.
         waker.wake_by_ref();
     }
 }
@@ -199,13 +200,15 @@ impl Reader {
         let ReaderWaker {
             state, receiver, ..
         } = &**self.0;
+        // No reply is expected here, so the reader has nothing to gain by going on.
         if awaited.is_empty() {
             return None;
         }
 
         let asleep = state.compare_exchange(AWAKE, ASLEEP, Ordering::AcqRel, Ordering::Acquire);
         if asleep.is_err() {
-            // The future was woken since its last poll.
+            // The future was woken since its last poll. No task is to run, but the caller stays the
+            // reader and polls it.
             return Some(Vec::new());
         }
 
@@ -231,7 +234,8 @@ impl Reader {
             .collect();
         let is_woken = ready.pop()?;
         if is_woken {
-            // A byte that stays only ends the next wait early.
+            // Discard the bytes that the waker has written. One that stays only ends the next wait
+            // early.
             let _ = (&*receiver).read(&mut [0; 64]);
         }
 
