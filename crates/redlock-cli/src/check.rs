@@ -28,7 +28,8 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Code, Failure> {
         .build()?;
     let manager = target.manager(config)?;
 
-    // A step that is slow gets the time to end, so that its time can be told.
+    // Without `--timeout`, wait much longer than a lease would. The report can then say how long a
+    // slow step took, and not only that it timed out.
     let timeout = args.nodes.timeout.unwrap_or(Duration::from_secs(10));
     let trial = Trial::default()
         .key_prefix(args.key_prefix.as_str())
@@ -69,6 +70,7 @@ fn to_text(report: &TopologyReport, advice: Advice, colour: bool) -> String {
             1 => "the node is sound\n".to_owned(),
             count => format!("all {count} nodes are sound\n"),
         };
+        // Sound nodes can have findings too: that a server has started recently.
         for finding in &report.findings {
             text += &format!("note: {finding}\n");
         }
@@ -155,6 +157,7 @@ fn node_facts(node: &NodeFacts) -> Value {
             "maxmemory": server.maxmemory,
             "maxmemory_policy": server.maxmemory_policy,
         }),
+        // The node is no Redis server, and so reports no such facts.
         Ok(None) => json!({ "node": &*node.name }),
         Err(cause) => json!({ "node": &*node.name, "error": cause.to_string() }),
     }

@@ -158,10 +158,13 @@ pub(crate) fn not_acquired_code(failure: &NotAcquired) -> Code {
     if failure.is_taken() || failure.reason == NotAcquiredReason::SplitVote {
         return Code::TAKEN;
     }
+    // The nodes were so slow that the ttl was over before the lease could be used.
     if failure.reason == NotAcquiredReason::ExpiredWhileAcquiring {
         return Code::UNREACHABLE;
     }
 
+    // Refusals and failures may be mixed. `Outcome::No` is a node that has the key of another
+    // client. That client is the cause only if enough nodes were reachable for a quorum.
     let quorum = &failure.quorum;
     let failed = |outcome: &Outcome| matches!(outcome, Outcome::Fault(_) | Outcome::Silent { .. });
     let reachable = quorum

@@ -34,7 +34,8 @@ use run::guardian;
 
 /// Parses the command line, runs the subcommand, and prints its failure if it has one.
 fn main() -> ExitCode {
-    // `redlock run` starts this program again, as its guardian and as its witness.
+    // `redlock run` starts this program again for its two helper processes: the guardian starts and
+    // stops the command, and the witness detects signals for the whole process group.
     match env::args_os().nth(1).as_deref().and_then(OsStr::to_str) {
         Some(guardian::start::SUBCOMMAND) => {
             return guardian::start::run(env::args_os().skip(2)).into();

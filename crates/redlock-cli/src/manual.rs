@@ -86,6 +86,7 @@ fn lay_out(page: &str) -> String {
             // Without hyphenation and justification, options can be searched for and copied.
             ".SH NAME" => text += ".nh\n.ad l\n.SH NAME\n",
             line if is_indented(line) => text += &indented_block(block, section),
+            // After the options, a line above an indented block is its heading, as "Exit codes:".
             line if section != Section::Options && has_body => {
                 section = if line.starts_with("Example") {
                     Section::Example
@@ -120,6 +121,9 @@ fn heading(line: &str) -> String {
 
 /// Formats an indented block. A line with two columns begins an entry, and lines with more
 /// indentation continue it.
+///
+/// In roff, `.TP` begins an entry, `.PP` returns to plain text, and `\&` keeps a line that begins
+/// with a dot from being read as a request.
 fn list(lines: &[&str]) -> String {
     let mut text = String::new();
     let mut is_entry = false;

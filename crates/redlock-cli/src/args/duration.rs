@@ -30,7 +30,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
         return Err("leave out the quotation marks: only a shell removes them".to_owned());
     }
 
-    // `humantime` would read `1 30s` as 130 seconds.
+    // Refuse two numbers in a row: `humantime` would read `1 30s` as 130 seconds.
     let is_digit = |letter: char| letter.is_ascii_digit();
     let mut neighbours = text.split_whitespace().zip(text.split_whitespace().skip(1));
     if neighbours.any(|(first, second)| first.ends_with(is_digit) && second.starts_with(is_digit)) {

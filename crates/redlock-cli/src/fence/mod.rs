@@ -51,6 +51,8 @@ pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
     };
     print(&text);
 
+    // A majority is enough to show the largest counter. A raise is complete only at all nodes,
+    // because the one that has failed may be the one that is behind.
     let needed = if args.raise {
         counters.len()
     } else {
@@ -94,6 +96,7 @@ fn largest_of_a_majority(store: &Store, nodes: &[NodeCounter]) -> Result<u64, Fa
                  delete it there; otherwise copy it with SET"
             ),
         )),
+        // The nodes that have failed may have the counters that are missing for a majority.
         None if found + failed >= store.majority() => Err(store.failure(
             "nothing was changed, because too few counters can be read",
             nodes,

@@ -84,6 +84,7 @@ impl Advice {
             _ if matches!(kind, CauseKind::NotReplicated | CauseKind::UnexpectedReply) => {
                 remedy(cause)
             }
+            // No option of this program is involved, so the library's advice fits, if it has any.
             _ => return cause.advice(),
         };
         Some(text)

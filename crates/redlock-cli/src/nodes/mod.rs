@@ -99,7 +99,8 @@ fn addresses(
             Ok(address) => addresses.push(address),
             Err(mut failure) => {
                 if urls.len() > 1 {
-                    // The message may withhold the address.
+                    // The message may leave out the address, which can have a password. So name it
+                    // by its position.
                     failure.message = format!(
                         "address {} of {}: {}",
                         index + 1,

@@ -62,6 +62,7 @@ impl Certificates {
         let authority = args.tls_ca.as_deref().map(read_authority).transpose()?;
         let identity = match (&args.tls_cert, &args.tls_key) {
             (Some(certificate), Some(key)) => Some(read_identity(certificate, key)?),
+            // Neither is given: clap refuses one without the other.
             _ => None,
         };
 

@@ -137,8 +137,10 @@ fn split(place: &str, list: &str) -> Result<Vec<String>, String> {
     }
 }
 
-/// Returns the list as one URL of etcd, if it is one. Its password may have commas, and its members
-/// `http://`.
+/// Returns the list as one URL of etcd, if it is one. Such a URL must not be split, because its
+/// password may have commas.
+///
+/// Members are often pasted with `http://` (`https://` for TLS) before each, which is removed.
 fn whole_etcd_url(list: &str) -> Option<String> {
     let list = list.trim();
     let members = host(list);
@@ -154,6 +156,7 @@ fn whole_etcd_url(list: &str) -> Option<String> {
     let scheme_and_login = list.strip_suffix(members)?;
     let url = format!("{scheme_and_login}{}", members_alone.trim_end_matches(','));
 
+    // With a further scheme, the list has several URLs.
     let has_one_scheme = url.matches(":/").count() == 1;
     has_one_scheme.then_some(url)
 }
@@ -167,11 +170,13 @@ fn split_list(list: &str) -> Vec<String> {
 
     let mut urls: Vec<String> = Vec::new();
     for part in parts {
+        // `@` shows a piece of a password, and `#` a comment.
         let is_host = scheme(part).is_empty() && !part.contains(['@', '#']);
         match urls.last_mut() {
             Some(url) if is_host && takes_further_host(url) => {
                 url.extend([",", part]);
             }
+            // Any other part begins a new URL. `mistake` reports it if it is a piece of one.
             _ => urls.push(part.to_owned()),
         }
     }

@@ -10,11 +10,14 @@ use crate::ticket;
 /// Describes who has a key and for how long:
 /// `3f2a9c1b…, process 4711 on web-3 (acquired 5 min ago, for 28 s more)`.
 pub(crate) fn describe(key: &Key) -> String {
-    format!("{} ({})", name(&key.value, false), times(key))
+    let full_token = false;
+    format!("{} ({})", name(&key.value, full_token), times(key))
 }
 
-/// Names a holder by its [`id`], and by process, host and label if the value has them. A ticket has
-/// no process.
+/// Names a holder by its [`id`], which is shortened unless `full`, and by process, host and label
+/// if the value has them.
+///
+/// A lease of `redlock acquire` is called a ticket. Its process has exited, and is not named.
 pub(crate) fn name(value: &Value, full: bool) -> String {
     let id = id(value, full);
     let holder = details(value);

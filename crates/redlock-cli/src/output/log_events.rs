@@ -104,6 +104,7 @@ impl EventPrinter {
                 state.renewal_error = Some(cause.to_string());
                 reporter.print_verbose(|| format!("renewal failed: {cause}"));
             }
+            // The code that holds the lease reports its loss and its release.
             _ => {}
         }
     }
@@ -117,6 +118,7 @@ impl EventPrinter {
 
         for (index, node) in health.nodes().iter().enumerate() {
             let name = node.name();
+            // `Some(text)` prints a warning once. `None` ends it, so that it can be printed again.
             let mut update = |warning, text| state.update_warning(index, warning, text, reporter);
 
             match node.state() {
@@ -124,6 +126,7 @@ impl EventPrinter {
                     let text = format!("Redis at {name}: {cause}; redlock goes on trying");
                     update(Warning::Down, Some(text));
                 }
+                // Nothing new to print, but an earlier warning has not ended either.
                 NodeState::Down { .. } => {}
                 _ => update(Warning::Down, None),
             }
@@ -182,7 +185,9 @@ impl State {
 
 /// Returns the warning for a sentinel that cannot be asked, if one is to be printed.
 fn sentinel_warning(name: &str, cause: &Cause, reporter: &Reporter) -> Option<String> {
-    // The replicas stand in for a missing sentinel, unless the user may not ask them.
+    // While a sentinel is missing, the library asks the replicas whether there was a failover.
+    // Leases stay safe then, and the problem is `Other`. Any other problem says why the replicas
+    // cannot be asked either.
     match cause.problem() {
         Problem::Other if reporter.is_verbose() => Some(format!("{name}: {MISSING}: {cause}")),
         Problem::Other => None,

@@ -94,7 +94,8 @@ pub(super) async fn preview_clear(queue: &Queue<'_>, summary: &Summary) -> Failu
     } = summary.counts;
     let mut what = format!("{ready} ready, {later} later and {failed} failed");
 
-    // After a key was deleted or evicted, the lengths of the lists are not the number of items.
+    // The counts are the lengths of the queue's lists. `keys` is `Equal` if these agree with the
+    // stored items. Otherwise a key may have been deleted or evicted, so count the items too.
     if summary.keys != Some(Ordering::Equal) {
         match queue.claims.count_stored().await {
             Ok(stored) if stored == ready + later + claimed + failed => {}
@@ -141,8 +142,10 @@ fn unfinished(queue: &Queue<'_>, done: &str, count: u64, error: Error) -> Failur
     )
 }
 
-/// Prints that an item is revived or removed, or returns why it is not. `wanted` is the kind of
-/// item that it must be.
+/// Prints that an item is revived or removed, or returns why it is not.
+///
+/// `changed` is `Ok(false)` if the queue has no such item. `wanted` ("failed item") and `state`
+/// ("revived") are the words for the messages.
 fn report(
     queue: &Queue<'_>,
     changed: Result<bool, Error>,
@@ -154,6 +157,7 @@ fn report(
     let is_changed = changed.map_err(|error| {
         let outcome = match error {
             Error::Server(Fault::NotExecuted(_)) => format!("{id:?} is not {state}"),
+            // The server may have executed the call although it has failed here.
             _ => format!("it is not known whether {id:?} is {state}"),
         };
         queue.failure(&outcome, error)

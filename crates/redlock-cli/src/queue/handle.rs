@@ -1,4 +1,8 @@
 //! Reads a queue, and describes its failures.
+//!
+//! A queue stores its items in one key, and their ids in *lists*, one for each state. After a key
+//! was deleted or evicted, these disagree: `Claims::compare_keys` returns `Greater` if items are in
+//! no list, and `Less` if the lists name items that are gone.
 
 use std::cmp::Ordering;
 use std::io;
@@ -49,7 +53,8 @@ impl<'a> Queue<'a> {
             .await
             .map_err(|error| self.read_failure(error))?;
 
-        // All keys but the one with the items may have been deleted.
+        // If all keys but the one with the items were deleted, the queue seems not to exist. Show
+        // it with counts of zero, so that the user gets the warning and can clear it.
         if summary.is_none()
             && let Ok(keys @ Ordering::Greater) = self.claims.compare_keys().await
         {
@@ -93,6 +98,7 @@ impl<'a> Queue<'a> {
                 };
                 self.store.failure(outcome, &[reply])
             }
+            // A queue always has one node, so this is an error that has not come from the server.
             (error, _) => Failure::internal(outcome, error),
         }
     }
@@ -105,12 +111,13 @@ pub(super) async fn summary(claims: &Claims) -> Result<Option<Summary>, Error> {
     };
 
     let keys = match claims.compare_keys().await {
-        // The rights of a worker are enough for all else.
+        // Only this comparison needs a permission that a worker lacks, so go on without it.
         Err(error) if is_forbidden(&error) => None,
         keys => Some(keys?),
     };
 
-    // If the payloads are gone, the search for the first item would go through the whole list.
+    // Read the oldest failed item for its time, unless items are gone: the server might then go
+    // through the whole list to find one that exists.
     let failed = if keys == Some(Ordering::Less) {
         Vec::new()
     } else {

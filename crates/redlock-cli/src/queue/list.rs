@@ -16,7 +16,8 @@ use crate::output::table::table;
 /// Reads the next page only when the last one is written, so a list of any length needs the memory
 /// of one page.
 pub(super) async fn print(queue: &Queue<'_>, list: List, json: bool) -> Result<(), Failure> {
-    let mut page = read(queue, list, None)
+    let from_start = None;
+    let mut page = read(queue, list, from_start)
         .await
         .map_err(|error| queue.read_failure(error))?;
     if page.is_empty() && !json {
@@ -60,6 +61,7 @@ pub(super) async fn print(queue: &Queue<'_>, list: List, json: bool) -> Result<(
         if !is_full {
             break;
         }
+        // Free these items before the next page arrives.
         page.clear();
         let next = read(queue, list, Some(&last)).await;
         page = next.map_err(|error| queue.failure("the list is not complete", error))?;

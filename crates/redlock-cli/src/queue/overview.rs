@@ -33,7 +33,8 @@ struct Overview<'a> {
 
 /// Prints the counts of all queues. After a failure, prints those that were read, and then fails.
 pub(super) async fn print(nodes: &NodeArgs, json: bool) -> Result<(), Failure> {
-    // It only lends its connections, so its name does not matter.
+    // The handles of all queues are made from this one, and share its connections. No queue named
+    // "any" has to exist.
     let any = Queue::new("any", nodes)?;
     let scan = find_names(&any).await;
     let Overview {
@@ -103,17 +104,19 @@ async fn read_queues<'a>(any: &Queue<'_>, scan: &'a Scan) -> Overview<'a> {
 async fn find_names(any: &Queue<'_>) -> Scan {
     let mut names = BTreeSet::new();
     let mut replies = Vec::new();
+    let no_prefix = "";
 
     for node in &any.store.nodes {
         let found = async |_: &_, keys: &[&str]| {
             let queues = keys.iter().filter_map(|key| name_of(key));
             names.extend(queues.map(str::to_owned));
-            Ok(true)
+            let wants_more = true;
+            Ok(wants_more)
         };
         let reply = match node.redis() {
             Ok(redis) => {
                 redis
-                    .scan_names("", PATTERN, any.store.timeout, found)
+                    .scan_names(no_prefix, PATTERN, any.store.timeout, found)
                     .await
             }
             Err(cause) => Err(cause),

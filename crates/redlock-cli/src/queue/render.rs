@@ -18,7 +18,8 @@ pub(super) struct Summary {
     pub(super) oldest_age: Option<Duration>,
     /// When the first of the failed items was set aside.
     pub(super) failed_at: Option<SystemTime>,
-    /// The result of `Claims::compare_keys`. `None` if the user lacks the right to that.
+    /// How the number of stored items compares with the entries in the queue's lists: `Greater` if
+    /// items are in no list, `Less` if entries have no item. `None` without the permission to ask.
     pub(super) keys: Option<Ordering>,
 }
 

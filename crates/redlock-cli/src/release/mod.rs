@@ -1,5 +1,7 @@
 //! `redlock release`: ends the lease of a ticket, or with `--force` takes a lease away from its
 //! holder.
+//!
+//! A *ticket* is the text that `redlock acquire` prints. It has the token of its lease.
 
 mod retry;
 
@@ -61,8 +63,9 @@ pub(crate) async fn with_ticket(
 ) -> Result<(), Failure> {
     let status = read(store, retry, resource).await;
     if let Err(failure) = require_majority(store, &status) {
-        // A user without scripts needs no `GET` to acquire. Without a label, the value of its key
-        // is the token.
+        // The Redis user may have the permissions to acquire and release, but not that for `GET`.
+        // Then guess the value: without a label it is the token alone. A wrong guess deletes
+        // nothing.
         if status.nodes.iter().any(retry::is_denied) {
             let token = Value::Bytes(ticket.token().to_hex().as_bytes().into());
             if let Ok(Some(_)) = delete(store, retry, &status, &token).await {
@@ -79,6 +82,7 @@ pub(crate) async fn with_ticket(
         }
     }
 
+    // No majority had the key of this ticket. Read again, to say who has the resource now.
     let state = sentence(&store.status(resource).await);
     Err(Failure::new(
         Code::LOST,
@@ -112,15 +116,17 @@ async fn by_force(
 
     let deleted = delete(store, retry, &status, &key.value).await?;
     let after = read(store, retry, &args.resource).await;
-    // A holder that repairs its keys can have set them again.
+    // A running holder recreates its key at nodes that have lost it, and so can undo the delete.
     let is_back = after
         .likely_holder()
         .is_some_and(|holder| holder.value == key.value);
     let deleted = match deleted {
         Some(deleted) if !is_back => deleted,
+        // The lease had ended before the delete, or it is back.
         _ => return without_release(store, &after),
     };
 
+    let full_token = false;
     let of = store.nodes.len();
     let place = if of == 1 {
         String::new()
@@ -129,7 +135,7 @@ async fn by_force(
     };
     print(&format!(
         "{resource} is released: {} had it{place}\n",
-        holder::name(&key.value, false)
+        holder::name(&key.value, full_token)
     ));
     if let Verdict::Held { key, .. } = after.verdict() {
         print(&format!("the next holder is {}\n", holder::describe(&key)));
@@ -151,7 +157,8 @@ fn refusal(key: &Key, args: &ReleaseArgs) -> Option<&'static str> {
     }
 }
 
-/// Reports the state of a resource from which no lease was taken.
+/// Reports the state of a resource of which `--force` has released no lease. That is a success only
+/// if the resource is free.
 fn without_release(store: &Store, status: &Status) -> Result<Code, Failure> {
     let (code, rest) = match status.verdict() {
         Verdict::Free => {
@@ -201,8 +208,10 @@ async fn read(store: &mut Store, retry: &mut Retry, resource: &str) -> Status {
     }
 }
 
-/// Deletes the key of `status` where it has this value, and returns at how many nodes. Returns
-/// `None` if the replies show that no majority had it. Fails unless a majority is free of it.
+/// Deletes the key of `status` where it has this value, and returns at how many nodes.
+///
+/// Returns `None` if a majority did not have the value, so that there was no lease to end. Fails if
+/// no majority has replied when `retry` gives up.
 async fn delete(
     store: &mut Store,
     retry: &mut Retry,
@@ -214,6 +223,8 @@ async fn delete(
         return Ok(None);
     };
 
+    // Each reply says whether the node had the value. The first reply of a node counts, because a
+    // repeated delete finds nothing.
     let mut replies = store.delete(resource, bytes).await;
     while retry.pause(store, resource, &replies).await {
         let again = store.delete(resource, bytes).await;
@@ -222,8 +233,8 @@ async fn delete(
                 continue;
             }
 
-            // A delete without a reply may have been executed. So "not there" is no loss at a node
-            // that had the key.
+            // The earlier delete got no reply, but may have been executed. So if the node had the
+            // key when `status` was read, "not there" counts as deleted.
             let before = &status.nodes[index].reply;
             let had_it = matches!(before, Ok(Some(key)) if key.value == *value);
             replies[index].reply = again.reply.map(|deleted| deleted || had_it);

@@ -1,4 +1,7 @@
 //! `redlock acquire`: acquires a lease that outlives the program, and prints its ticket.
+//!
+//! A *ticket* is a text with the token of the lease, with which a later process can check or
+//! release it.
 
 use std::future::ready;
 use std::ops::ControlFlow;
@@ -27,6 +30,7 @@ pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
     let config = args.durability.config(args.ttl, args.nodes.timeout);
     let config = args.lease.configure(config).build()?;
     let manager = target.manager(config)?;
+    // By this mark, `list` and `status` know that the holder is a ticket and not a process.
     manager.mark_tokens(ticket::MARK)?;
     let wanted = Wanted::for_acquire(&manager, args)?;
     let store = Store::new(&target, manager.config().operation_timeout())?;
@@ -46,10 +50,17 @@ pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
     };
 
     let work = async |signals: &mut Signals| print_ticket(args, acquisition, signals).await;
+    let nothing_after_close = ready(());
     let mut interrupt = None;
-    let result = block_on(wait::close_after(&manager, work, ready(()), &mut interrupt));
+    let result = block_on(wait::close_after(
+        &manager,
+        work,
+        nothing_after_close,
+        &mut interrupt,
+    ));
 
     reporter.flush();
+    // After Ctrl-C, die of its signal, so that a calling script stops too.
     if let (Some(interrupt), Ok(code)) = (interrupt, &result) {
         interrupt.pass_on(*code);
     }
@@ -70,7 +81,8 @@ async fn print_ticket(
 
     let ticket = tokio::select! {
         biased;
-        // A step that is cancelled must not leave a lease whose ticket it does not keep.
+        // A signal goes first: a cancelled pipeline does not keep the ticket, and so could never
+        // release the lease. Dropping `hand_over` releases it.
         signal = wait::next_termination(signals) => return Ok(Code::from_signal(signal.number)),
         ticket = lease.hand_over(args.ttl) => ticket,
     };

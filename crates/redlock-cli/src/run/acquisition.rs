@@ -87,6 +87,7 @@ impl Acquisition<'_> {
 
     /// Returns for how long a single attempt is repeated while the nodes are slow.
     fn retry_time(&self) -> Duration {
+        // The user has set a limit, which retries must not exceed.
         if self.wait.is_some() || self.has_timeout {
             return Duration::ZERO;
         }
@@ -141,8 +142,10 @@ impl Acquisition<'_> {
             .or_else(|| not_acquired::overrun(status, self.at_least?, started.elapsed()))
     }
 
-    /// Returns the status of the first resource that is not free, or else of the last. If one
-    /// resource is enough, those that will never be free are passed over.
+    /// Returns the status of the resource that a message should name as the one waited for.
+    ///
+    /// If all resources are needed, that is the first that is not free. If one is enough, it is the
+    /// first that can ever become free. If there is no such resource, it is the last.
     async fn find_taken(&mut self) -> Option<Status> {
         let mut found = None;
         for resource in self.wanted.resources() {
@@ -192,6 +195,7 @@ impl Acquisition<'_> {
             sleep(pause).await;
         }
 
+        // The caller races this future against the acquire, which must decide when the wait ends.
         pending::<()>().await;
     }
 
@@ -206,7 +210,8 @@ impl Acquisition<'_> {
             return 3 * UNWATCHED_INTERVAL;
         };
 
-        // One failed query may be a short interruption.
+        // One failed query may be a short interruption, so print at the second in a row, and only
+        // then.
         report.failed_queries += 1;
         if report.failed_queries == 2 {
             let resource = &status.resource;
@@ -222,8 +227,11 @@ impl Acquisition<'_> {
         let resource = &status.resource;
 
         let verdict = status.verdict();
+        let full_token = false;
         let state = match &verdict {
-            Verdict::Held { key, .. } => format!("locked by {}", holder::name(&key.value, false)),
+            Verdict::Held { key, .. } => {
+                format!("locked by {}", holder::name(&key.value, full_token))
+            }
             Verdict::Free => "free for the moment".to_owned(),
             Verdict::Split => "no client has a majority of the nodes".to_owned(),
             Verdict::Unknown => not_acquired::outage(status, self.store.advice).unwrap_or_default(),
@@ -243,6 +251,8 @@ impl Acquisition<'_> {
         ));
 
         report.last_state = Some(state);
+        // A terminal shows a running time. A log gets only changes, so back off while there is
+        // none.
         report.interval = if is_new || reporter.is_terminal() {
             INTERVAL
         } else {

@@ -42,6 +42,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
     let wanted = Wanted::for_run(&manager, args)?;
     let store = Store::new(&target, manager.config().operation_timeout())?;
 
+    // The command is to get the signal mask with which this program was started.
     let mask = InheritedMask::read();
     // `Terminal::open` blocks a signal in this thread. Threads that start later inherit that, so it
     // comes first.
@@ -70,6 +71,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
     };
 
     let work = async |signals: &mut Signals| {
+        // As process 1 of a container, this program must reap orphans while it waits.
         let acquired = tokio::select! {
             acquired = acquisition.run(signals) => acquired?,
             never = remove_zombies() => match never {},
@@ -84,12 +86,15 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
 
         let result = session.run(lease, terminal, signals).await;
         tokio::select! {
+            // If too few nodes have confirmed `--at-least`, give the manager time to repeat that.
             () = unconfirmed.wait(store.clone(), &manager, &reporter) => {}
             _ = wait::next_termination(signals) => {}
         }
         result
     };
 
+    // Do the work, and close the manager. That repeats an unconfirmed release, so only afterwards
+    // does `closed` read whether it has succeeded.
     let mut interrupt = None;
     let closed = unconfirmed.check(store.clone(), manager.config());
     let result = block_on(wait::close_after(&manager, work, closed, &mut interrupt));
@@ -101,6 +106,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
     });
     reporter.flush();
 
+    // After Ctrl-C, pass its signal on, so that a calling script stops too.
     if let Some(interrupt) = interrupt {
         interrupt.pass_on(code);
     }

@@ -31,7 +31,9 @@ pub(super) fn never_free(status: &Status) -> Option<String> {
             ));
         }
 
-        if let Ok(Some(own)) = ticket::read(None)
+        // An earlier step may have run `redlock acquire`, and left its ticket in the environment.
+        let no_ticket_option = None;
+        if let Ok(Some(own)) = ticket::read(no_ticket_option)
             && ticket::owns(&own, &key.value)
         {
             return Some(format!(
@@ -106,6 +108,7 @@ pub(super) fn taken(failure: &NotAcquired, status: &Status) -> String {
         failure.reason == NotAcquiredReason::SplitVote || status.verdict() == Verdict::Split;
 
     match status.likely_holder() {
+        // The value tells more than a token: it has a label, or is from `redlock acquire`.
         Some(key) if holder::details(&key.value).is_some() || ticket::is_marked(&key.value) => {
             format!("{waited}{resource} is locked by {}", holder::describe(&key))
         }
@@ -145,7 +148,8 @@ pub(super) fn outage(status: &Status, advice: Advice) -> Option<String> {
 
 /// Says why a node has failed. It is called silent only if nothing else explains the failure.
 fn describe_failure(node: &str, cause: &Cause) -> String {
-    // The name lists sentinels or members of a cluster, which may have replied.
+    // A name with `@` lists sentinels or members of a cluster. Some of these may have replied, so
+    // "does not answer" could be wrong.
     let has_several_servers = node.contains('@');
     let is_explained = cause.party() == Party::Client || cause.remedy().is_some();
 
@@ -164,7 +168,7 @@ pub(super) fn unreachable(resource: &str, failure: &NotAcquired, advice: Advice)
         .nodes
         .iter()
         .find_map(|report| match &report.outcome {
-            // The library's own remedy is part of its message.
+            // The library's own remedy is part of its message, so add ours only if it differs.
             Outcome::Fault(fault) => advice
                 .remedy(fault.cause())
                 .filter(|it| Some(*it) != fault.cause().remedy()),

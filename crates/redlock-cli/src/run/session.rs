@@ -56,6 +56,7 @@ impl Session<'_> {
             return Ok(code);
         }
 
+        // Release also if the supervision has failed, and return that error only afterwards.
         let released_in_time = self.release(lease, started).await;
         let end = result?;
 
@@ -139,12 +140,16 @@ impl Session<'_> {
         })
     }
 
-    /// Releases the lease. Returns false if only the release shows that the lease was lost before.
+    /// Releases the lease, and prints the result.
+    ///
+    /// Returns false if the release reveals a loss that was not known yet, which the exit code must
+    /// show. Returns true otherwise, also after a known loss or an unconfirmed release.
     async fn release(self, lease: Lease, started: Instant) -> bool {
         let reporter = self.reporter;
         let resource = names::join(lease.resources());
         let was_invalid = !lease.is_valid();
         let held_for = started.elapsed();
+        // Counted from `started`, and not from now.
         let valid_for = held_for.saturating_add(lease.valid_for());
         let resources = lease.resources().iter().map(ToString::to_string).collect();
         let token = lease.token().to_hex().as_str().to_owned();

@@ -36,7 +36,9 @@ pub(super) async fn acquire(wanted: &Wanted, limit: Duration) -> Result<Lease, E
         }
         sleep(config.retry_delay()).await;
 
-        // During a failover the library repeats the call, and counts `--at-least` from its start.
+        // During a failover one attempt can outlast `limit`, because the library repeats its call.
+        // It must not succeed after `--at-least` is over: another machine may have run the job and
+        // freed the resource by then. At that deadline, the previous failure stands.
         let attempt = wanted.acquire_once();
         let deadline = config
             .hold_at_least()
@@ -61,7 +63,8 @@ fn next_retry(previous: Option<Retry>, failure: &NotAcquired) -> Option<Retry> {
     if failure.is_taken() {
         return Some(Retry::MayBeStale);
     }
-    // The key of the interrupted attempt may have turned the other machines away already.
+    // The server may be restarting. Go on, because the interrupted attempt may have set its key and
+    // turned the other machines away: if this one gave up too, the job would run nowhere.
     has_failed_only_by(failure, is_restarting).then_some(Retry::Interrupted)
 }
 

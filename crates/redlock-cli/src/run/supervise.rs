@@ -91,6 +91,7 @@ impl Supervisor<'_> {
                 () = self.events.renewed() => self.guardian.send_validity(self.lease),
                 signal = signals.recv() => {
                     let is_from_terminal = signals.is_from_terminal(signal);
+                    // Ask the witness first, to know whether this signal was for the whole group.
                     for witnessed in witness.query().await {
                         self.on_witnessed(witnessed, &mut progress);
                     }
@@ -109,12 +110,14 @@ impl Supervisor<'_> {
         // left.
         drop(witness);
         self.take_terminal_back();
+        // This is the status of the guardian. That of the command has come as a report.
         if status != Status::Exited(0) {
             return Err(self.on_guardian_death(status).await);
         }
 
         self.check_lease(&mut progress);
-        // After a loss, the guardian does not wait for a command that it cannot stop.
+        // There is no exit code if the guardian has given up on a command that it cannot stop,
+        // which it does only after a loss.
         let code = progress.code.unwrap_or(Code::LOST);
         Ok(End {
             code,
@@ -126,21 +129,26 @@ impl Supervisor<'_> {
     /// Handles one report of the guardian.
     async fn on_report(&mut self, report: Report, signals: &mut Signals, progress: &mut Progress) {
         match report {
+            // This has come before the supervisor was made.
             Report::Started(_) => {}
             Report::NotExecuted => progress.is_not_executed = true,
             Report::Stopped(signal) => self.on_stopped(signal, progress),
             Report::Ended(status) => self.on_ended(status, signals, progress),
+            // Ctrl-C or Ctrl-\ has reached only the command's group. The script that has called us
+            // gets it when we exit.
             Report::Typed(signal) => signals.note_interrupt(Interrupt {
                 signal,
                 has_missed_caller: true,
             }),
-            // The command has signalled its parent, and has meant this program.
+            // The command has signalled its parent, the guardian, and has meant this program. So
+            // send the signal to ourselves.
             Report::Received(signal) => drop(kill_process(getpid(), signal)),
             Report::Expired if progress.lease_lost => {}
             Report::Expired => {
-                // As a rule, the lease ends at the same moment, and has the exact reason. If this
-                // program was frozen right after a renewal, it is still valid, but the work is
-                // being stopped all the same.
+                // The guardian has heard of no renewal in time, and is stopping the work. Usually
+                // the lease ends at the same moment, so wait briefly for its exact reason. If this
+                // program was frozen before it could pass a renewal on, the lease is still valid,
+                // but counts as expired.
                 let reason = timeout(LOSS_DELAY, self.lease.lost())
                     .await
                     .unwrap_or(LossReason::Expired);
@@ -154,8 +162,9 @@ impl Supervisor<'_> {
 
     /// Notes the exit code of the command, takes the terminal back, and lets the guardian finish.
     fn on_ended(&mut self, status: Status, signals: &mut Signals, progress: &mut Progress) {
-        // `sudo` and `ssh` read Ctrl-C as a character, and die of its signal when their command
-        // has.
+        // `sudo` and `ssh` read Ctrl-C as a character, so the terminal sends no signal. They then
+        // die of SIGINT when their command has. So such a death in the foreground counts as Ctrl-C,
+        // unless we have forwarded a stop.
         let key_signal = TYPED
             .into_iter()
             .find(|signal| status == Status::Killed(signal.as_raw()));
@@ -171,10 +180,12 @@ impl Supervisor<'_> {
 
         let code = status.code();
         progress.code = Some(code);
-        // The first Ctrl-C may have gone to the group alone.
+        // A first Ctrl-C may have gone to the command's group alone. So the next one that we get
+        // counts as the second, and kills what the command has left.
         progress.first_termination.get_or_insert_with(Instant::now);
 
         self.take_terminal_back();
+        // A loss at the same moment must reach the guardian before `Finish` does.
         self.check_lease(progress);
         self.reporter
             .print_verbose(|| format!("the command has ended; its exit code is {}", code.get()));
@@ -262,6 +273,8 @@ impl Supervisor<'_> {
             return;
         };
 
+        // SIGCONT is forwarded only to undo a SIGTSTP that we have forwarded, and only if the
+        // command may still run.
         if signal == RawSignal::CONT {
             if progress.pause == Pause::UntilSignal && self.may_continue() {
                 self.continue_command(progress);
@@ -275,6 +288,8 @@ impl Supervisor<'_> {
             progress.first_termination.get_or_insert_with(Instant::now);
         }
 
+        // A terminal means the whole job. For a signal from a process, `group_signals` finds out
+        // whether it was for our whole group, by the reports of the witness.
         if is_from_terminal {
             return self.guardian.send(Order::Broadcast(signal));
         }
@@ -321,12 +336,14 @@ impl Supervisor<'_> {
             return;
         }
 
+        // After Ctrl-Z, or if a background job needs the terminal, the shell must see the whole job
+        // stop. `suspend` returns when the shell continues it, as by `fg`.
         if suspended || !job_in_foreground {
             terminal.take_back_from(group);
             terminal::suspend();
         }
 
-        // The job may have been stopped for a long time.
+        // Nothing renews the lease while the job is stopped, so it may have expired.
         if !self.may_continue() {
             return;
         }

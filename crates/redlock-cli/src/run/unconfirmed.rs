@@ -2,6 +2,9 @@
 //!
 //! The manager sends the delete again until it is closed: on a new connection, or after a failover
 //! to the new primary.
+//!
+//! With `--at-least`, an early release does not delete the key, but replaces it by one that is
+//! *kept* for the rest of that time.
 
 use std::cell::{Cell, OnceCell};
 use std::time::Duration;
@@ -56,6 +59,7 @@ impl UnconfirmedRelease {
         let Some(at_least) = manager.config().hold_at_least() else {
             return;
         };
+        // Retrying is of no use once `--at-least` is over, or the keys have expired.
         let end = at_least.min(release.valid_for);
         let Some(limit) = end.checked_sub(release.started.elapsed()) else {
             return;
@@ -67,7 +71,8 @@ impl UnconfirmedRelease {
         ));
         let result = timeout(limit, release.wait_until_kept(&mut store, manager)).await;
 
-        // The key at the primary does not show that the replicas have it.
+        // `Ok(true)` means that a majority keeps the keys. With `--replicas` that is no success
+        // yet: the key at the primary does not show that the replicas have it.
         if result == Ok(true) && manager.config().replicas() == 0 {
             self.has_succeeded.set(true);
         }
@@ -92,6 +97,7 @@ impl UnconfirmedRelease {
 
         for resource in &release.resources {
             let status = store.status(resource).await;
+            // A missing key is a success only if `--at-least` does not need it any more.
             let mut done = release.count(&status, KeyState::Kept);
             if !must_stay_locked {
                 done += release.count(&status, KeyState::Gone);

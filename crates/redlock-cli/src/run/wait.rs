@@ -42,6 +42,7 @@ pub(super) async fn wait_for_lease(
         biased;
         signal = next_termination(signals) => WaitResult::Interrupted(signal),
         acquired = acquire => acquired.map_or_else(WaitResult::Failed, WaitResult::Acquired),
+        // Not reached: `progress` only prints, and never ends.
         () = progress => WaitResult::Failed(Error::Closed),
     }
 }

@@ -85,8 +85,12 @@ impl Wanted {
         matches!(self, Self::Any(lock) if lock.resources().count() > 1)
     }
 
-    /// Makes one attempt, and more only after a split vote. With `try_acquire`, a job could run on
-    /// no machine.
+    /// Acquires the lease without waiting for a holder.
+    ///
+    /// This uses `acquire` with `attempts(1)`, and not `try_acquire`. They differ after a split
+    /// vote, in which several clients each get a minority of the nodes. `acquire` then asks again,
+    /// which does not count as an attempt. `try_acquire` gives up, so a job that all machines start
+    /// at once could run on none.
     pub(super) async fn acquire_once(&self) -> Result<Lease, Error> {
         match self {
             Self::All(lock) => {

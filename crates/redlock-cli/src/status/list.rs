@@ -117,8 +117,9 @@ impl Listing {
         scans
     }
 
-    /// Asks the other nodes about the leases that the node `scanned` has. Returns false if the
-    /// output has failed.
+    /// Asks the other nodes about the leases that the node `scanned` has, and queues for printing
+    /// those that are new and not free. Returns whether the scan should go on, which it should not
+    /// after the output has failed.
     async fn add(&mut self, scanned: &str, mut leases: Vec<(String, Key)>) -> bool {
         leases.retain(|(name, _)| {
             !name.contains(WAITING_LINE) && !self.listed.contains(&self.hasher.hash_one(name))
@@ -137,6 +138,7 @@ impl Listing {
                 resource,
                 nodes: nodes.collect(),
             };
+            // The scanned node has only a leftover key, which locks nothing.
             if status.verdict() == Verdict::Free {
                 continue;
             }
@@ -216,6 +218,8 @@ fn row(status: &Status) -> [String; 8] {
     let key = key.as_ref();
     let details = key.and_then(|key| holder::details(&key.value));
     let details = details.as_ref();
+    // A ticket is a lease of `redlock acquire`. An ended lease is one whose command has exited, and
+    // whose key `--at-least` keeps. The process of either is gone.
     let is_ticket = key.is_some_and(|key| ticket::is_marked(&key.value));
     let has_ended = details.is_some_and(Holder::is_released);
 
@@ -231,10 +235,11 @@ fn row(status: &Status) -> [String; 8] {
         details.and_then(Holder::pid)
     };
 
+    let full_token = false;
     let cells = [
         Some(status.resource.clone()),
         Some(state.to_owned()),
-        key.map(|key| holder::id(&key.value, false)),
+        key.map(|key| holder::id(&key.value, full_token)),
         details.and_then(Holder::host).map(str::to_owned),
         pid.map(|pid| pid.to_string()),
         details.and_then(holder::age).map(holder::duration),

@@ -60,7 +60,7 @@ impl Report<'_> {
         }
 
         if let Some(holder) = holder::details(&key.value) {
-            // The process that has acquired a ticket has ended.
+            // A ticket is a lease of `redlock acquire`, which has exited. Its pid would mislead.
             let pid = if is_ticket { None } else { holder.pid() };
             let since = holder
                 .since()

@@ -44,7 +44,9 @@ impl RedisStore {
         let call = async |connection: AnyConnection| {
             Ok((connection.query(command).await.map_err(cause)?, connection))
         };
-        self.on_connection(key, limit, None, call).await
+        let no_kept_connection = None;
+        self.on_connection(key, limit, no_kept_connection, call)
+            .await
     }
 
     /// Does something on `kept`, or if that fails, on a new connection to the server that has
@@ -111,7 +113,7 @@ impl RedisStore {
         resources: &[&str],
         limit: Duration,
     ) -> Result<Vec<Option<Key>>, Cause> {
-        // On a cluster, each command for another shard opens a connection.
+        // On a cluster, each command for another shard opens a connection, so batches are small.
         let at_once = if self.node.is_cluster() {
             8
         } else {
@@ -163,17 +165,20 @@ impl RedisStore {
         value: &[u8],
         limit: Duration,
     ) -> Result<bool, Cause> {
-        // A planned failover could lose a plain delete, so this one is confirmed.
+        // In a planned failover, the old primary accepts a plain delete that the new one never
+        // gets. `writes::delete` succeeds only if the delete is not lost in that way.
         if self.node.has_sentinels() {
             match writes::delete(&self.node, resource, value, limit).await {
-                // If the server refuses scripts, it may have a command for this.
+                // The server refuses scripts. The plain delete below also tries other commands.
                 Err(cause) if is_not_executed(&cause) => {}
                 result => return result,
             }
         }
 
         let delete = async |connection| compare_and_delete(&connection, resource, value).await;
-        self.on_connection(resource, limit, None, delete).await
+        let no_kept_connection = None;
+        self.on_connection(resource, limit, no_kept_connection, delete)
+            .await
     }
 
     pub(super) async fn scan(
@@ -198,7 +203,8 @@ impl RedisStore {
         limit: Duration,
         mut found: impl AsyncFnMut(&AnyConnection, &[&str]) -> Result<bool, Cause>,
     ) -> Result<(), Cause> {
-        let explain = |cause| self.node.explain_query_timeout(None, cause);
+        let no_key = None;
+        let explain = |cause| self.node.explain_query_timeout(no_key, cause);
         let Ok(primaries) = timeout(limit, self.node.connect_to_primaries()).await else {
             return Err(explain(late("connection", limit)));
         };
@@ -286,7 +292,8 @@ async fn compare_and_delete(
     ] {
         match send(command).await {
             Err(cause) if is_not_executed(&cause) => {}
-            // After another error, such as that of a proxy, the script may have deleted the key.
+            // The script has failed with an error, such as that of a proxy, after which it may have
+            // deleted the key all the same. "Not there" proves nothing then, so return that error.
             Ok(false) | Err(_) if !is_not_executed(&refusal) => break,
             reply => return reply,
         }
@@ -369,7 +376,11 @@ fn value(reply: RedisResult<Option<Vec<u8>>>) -> RedisResult<Option<Value>> {
 }
 
 /// Fails if the server is a sentinel, or one of several shards, whose `SCAN` would find only a part
-/// of the leases. Asks for keys in different slots, which needs no further right.
+/// of the leases.
+///
+/// Sends `PTTL` for made-up keys in different slots, which needs no further permission. A sentinel
+/// does not know the command, and a shard replies `MOVED` for the slots of others. `NOPERM` shows
+/// neither.
 async fn check_has_all_keys(connection: &AnyConnection, prefix: &str) -> Result<(), Cause> {
     let names: [String; 16] = std::array::from_fn(|number| format!("{prefix}{number}"));
     let replies = connection

@@ -2,6 +2,10 @@
 //!
 //! GNU `timeout` signals its child, and then its whole group. So `redlock run` gets one request
 //! once or twice, and the witness reports it before, between or after these.
+//!
+//! The witness is a second process in our group, so a signal that both get was for the whole group.
+//! The guardian is the process that signals the command: `Order::Forward` makes it pass a signal
+//! on, and `Order::Widen` makes it send that one to the rest of the command's group too.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +44,8 @@ impl GroupSignals {
                 vec![Order::Forward(signal), Order::Widen(signal)]
             }
             Some(SeenBy::Both) => {
-                // This is the second copy, and the request has no third.
+                // This is the second copy of a request that is already forwarded and widened. There
+                // is no third, so the next such signal is a new request.
                 self.0.remove(&signal.as_raw());
                 Vec::new()
             }

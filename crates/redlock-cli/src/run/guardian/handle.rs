@@ -56,7 +56,10 @@ impl Guardian {
         let sigchld = unix::signal(SignalKind::child())?;
 
         let (their_orders, mut orders) = io::pipe()?;
-        ioctl_fionbio(&orders, true)?;
+        let non_blocking = true;
+        ioctl_fionbio(&orders, non_blocking)?;
+        // The first order waits in the pipe, so the guardian knows the end of the lease from its
+        // start.
         orders.write_all(&valid_until(lease).encode())?;
         let (reports, their_reports) = io::pipe()?;
         let reports = Some(pipe::Receiver::from_owned_fd(reports.into())?);
@@ -70,7 +73,7 @@ impl Guardian {
         command.stdin(pipes::send(their_orders, their_reports)?);
         prepare(&mut command);
 
-        // For the case that the guardian is killed.
+        // If the guardian is killed, its children become ours, so that we can find and kill them.
         adopt_orphans();
         Ok(Self {
             pid: Pid::from_child(&mask.spawn(&mut command)?),
@@ -130,7 +133,8 @@ impl Guardian {
             if child == self.pid && self.status.is_none() {
                 self.status = Status::of(status);
                 if self.status.is_none() {
-                    // A stopped guardian could not stop the work.
+                    // The guardian has not ended, but was stopped, as by SIGSTOP. Continue it,
+                    // because it could not end the work otherwise.
                     let _ = kill_process(child, Signal::CONT);
                 }
             }
@@ -148,6 +152,8 @@ impl Guardian {
         work.note_daemons(system.read(Detail::Complete));
 
         loop {
+            // The work may fork meanwhile, so kill and read the processes again, until none is left
+            // that we have the permission to signal.
             let batch = Delivery::new(Signal::KILL, Scope::All).begin(&mut work);
             system.send(Signal::KILL, &batch.targets);
 

@@ -61,6 +61,7 @@ impl Witness {
                 }
                 State::Running(connection) => match connection.read().await {
                     Ok(Some(signal)) => return signal,
+                    // The late reply to a query that has timed out.
                     Ok(None) => {}
                     Err(_) => self.0 = State::Gone,
                 },
@@ -83,6 +84,7 @@ impl Witness {
         while connection.open_queries > 0 {
             match timeout_at(deadline, connection.read()).await {
                 Ok(Ok(signal)) => signals.extend(signal),
+                // The witness has ended or is late. `recv` handles both.
                 Ok(Err(_)) | Err(_) => break,
             }
         }
@@ -158,7 +160,8 @@ fn report_signals() -> io::Result<()> {
 
     loop {
         let mut sources = [&socket, signals.get_read()].map(|it| PollFd::new(it, PollFlags::IN));
-        let result = poll(&mut sources, None);
+        let no_timeout = None;
+        let result = poll(&mut sources, no_timeout);
         let is_queried = result.is_ok() && !sources[0].revents().is_empty();
         if is_queried && socket.read(&mut [0])? == 0 {
             return Ok(());

@@ -30,8 +30,8 @@ impl Interrupt {
         }
 
         if self.has_missed_caller && Terminal::open().is_some_and(|terminal| terminal.is_ours()) {
-            // These are the processes that the terminal would have signalled. This program has a
-            // handler.
+            // The caller is in our group, which the terminal would have signalled if the command
+            // had not been in the foreground. This program survives that, because it has a handler.
             let _ = kill_current_process_group(self.signal);
         }
 

@@ -95,8 +95,9 @@ impl Signals {
                 return signal;
             }
 
-            // Each SIGHUP of a process may stand for new settings. That of a terminal which hangs
-            // up repeats the one of its shell.
+            // Each SIGHUP from a process may ask the command to reload new settings, so none is
+            // skipped. When a terminal hangs up, both it and the shell send one, which is one
+            // request.
             let is_reload = signal == HANGUP && !self.is_from_terminal(signal);
             let now = Instant::now();
             let is_repeated = self.last.is_some_and(|last| {

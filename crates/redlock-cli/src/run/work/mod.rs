@@ -5,6 +5,9 @@
 //! the groups of the work before the work was told to stop. The system does not record when that
 //! happened, so [`Work::note_daemons`] has to see it in time. A daemon that the clean-up of a stop
 //! starts leaves the work by [`Work::detach`].
+//!
+//! A *table* is one reading of the processes, and a *member* is a process of the work. A process is
+//! *hidden* if `/proc` does not show it. The id of a group or session is the pid of its leader.
 
 pub(super) mod delivery;
 #[cfg(test)]
@@ -97,7 +100,8 @@ impl Work {
     pub(super) fn note_daemons(&mut self, table: Table) {
         self.own_ids.clear();
         self.members.clear();
-        self.sort(table, |_| true);
+        let every_orphan = |_: &Process| true;
+        self.sort(table, every_orphan);
         self.has_unknown_ids = self.members.iter().any(Process::is_hidden);
     }
 
@@ -108,6 +112,8 @@ impl Work {
         let mut daemon_ids = BTreeSet::new();
         for daemon in &self.daemons {
             for id in [daemon.group, daemon.session] {
+                // The unseen children of a hidden member may use this id too, unless the daemon has
+                // made the group or session itself.
                 let may_be_own = self.has_unknown_ids && id != daemon.pid;
                 if !may_be_own && !self.own_ids.contains(&id) {
                     daemon_ids.insert(id);
@@ -152,6 +158,8 @@ impl Work {
         loop {
             let count = ids.len();
             for process in &table.processes {
+                // The table lists only our descendants. A process whose parent it lacks is the
+                // command or an orphan, and belongs to the work unless it is detached.
                 let is_below = !listed.contains(&process.parent) || ids.contains(&process.parent);
                 let is_attached = is_below && !detached.contains(&process.pid);
                 if is_attached || ids.contains(&process.group) {
@@ -198,6 +206,7 @@ impl Work {
         for process in all {
             let is_orphan =
                 !listed.contains(&process.parent) || inner_orphans.contains(&process.pid);
+            // An orphan that has got our signal may have lost its parent to that signal.
             let has_left = is_orphan && !self.signalled.contains(&process.identity());
             if known.contains(&process.identity()) || (has_left && is_daemon(process)) {
                 ids.insert(process.pid);
@@ -296,6 +305,7 @@ impl Work {
             targets.insert(-self.group);
         }
         for process in self.living() {
+            // A group that no member leads may have foreign processes, which must not be killed.
             let is_own_group = process.group == self.group || self.find(process.group).is_some();
             if is_own_group {
                 targets.insert(-process.group);

@@ -25,19 +25,24 @@ const DUMB_INIT: &str = "dumb-init";
 
 /// Returns where `parent` forwards the signal, if it is one of [`GROUP_WRAPPERS`].
 pub(super) fn reach(parent: &Process, child: &Process, signal: Signal) -> Option<Reach> {
+    // SIGKILL cannot be forwarded, and SIGCONT must not depend on a wrapper.
     if [Signal::KILL, Signal::CONT].contains(&signal) {
         return None;
     }
 
     let arguments = parent.words.iter().skip(1);
     let signals_group = match parent.name.as_str() {
+        // `timeout` makes a group and signals all of it, unless it has `--foreground`. `words` is
+        // its command line, or empty if that was not read.
         TIMEOUT if parent.handles(signal) => {
             let leads_group_of_child = child.group == parent.pid;
             let has_known_options = !parent.words.is_empty();
             leads_group_of_child && has_known_options && !has_option(arguments, 'f', "foreground")
         }
-        // These two receive signals by `sigwait`, and so have no handler.
+        // These two receive signals by `sigwait`, and so show no handler. `tini` signals the group
+        // with `-g`, which has no long form.
         TINI => has_option(arguments.take_while(|word| word.starts_with('-')), 'g', ""),
+        // `dumb-init` signals the group if it has given its child a session of its own.
         DUMB_INIT => child.session == child.pid,
         _ => return None,
     };

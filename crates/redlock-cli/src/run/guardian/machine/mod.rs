@@ -7,6 +7,10 @@
 //! If that asks for a table, the caller reads one, passes the keys and the children that have ended
 //! meanwhile, and calls [`Machine::on_table`]. In that order the machine knows of each signal that
 //! has made an orphan in the table.
+//!
+//! The *guardian* is the helper process that starts and signals the command. Its *parent* is
+//! `redlock run`, which holds the lease, sends it *orders* and gets its *reports*. A *key* is a
+//! Ctrl-C or Ctrl-\ at the terminal. The *grace time* runs from SIGTERM to SIGKILL after a loss.
 
 pub(super) mod events;
 mod schedule;
@@ -134,6 +138,7 @@ impl Machine {
     /// Takes one input. The signals that follow from it are sent with the next table.
     pub(super) fn handle(&mut self, input: Input, now: Duration) {
         match input {
+            // An order changes no process, so it needs no early table unless it plans a step.
             Input::Order(order) => return self.on_order(order, now),
             Input::ParentDied => self.on_parent_death(now),
             Input::Typed(signal) => {
@@ -151,6 +156,7 @@ impl Machine {
             Input::ChildChanged => {}
         }
 
+        // During a stop, each of these inputs may mean that the work has ended or has new orphans.
         if self.sender.is_stopping() || !self.steps.is_empty() {
             self.schedule.read_soon();
         }
@@ -171,10 +177,14 @@ impl Machine {
             return None;
         }
         self.schedule.begin_reading(now);
+        // This table is begun after the end of the command, and so will show all of its orphans.
         if let Some(end) = &mut self.end {
             end.is_in_table = true;
         }
 
+        // A routine table only has to notice daemons, so the cheap `Tree` is enough. Forwarding a
+        // signal needs `Programs`, which shows the shells. Once SIGKILL is planned, all processes
+        // get the signals, so `Complete` finds all without asking what they run.
         let is_routine = self.steps.is_empty() && !self.sender.may_be_stopping(now);
         Some(match self.kill {
             Kill::NotPlanned if is_routine => Detail::Tree,
@@ -198,7 +208,9 @@ impl Machine {
             self.take(step, now);
         }
 
-        // All stages of a pipeline that the command has left must get the signal in one round.
+        // Send the earlier signals to new orphans. If the command has ended while this table was
+        // read, wait for the next: this one may show only some stages of a pipeline as orphans, and
+        // the others would take the end of their input for success.
         if self.end.is_none_or(|end| end.is_in_table) {
             let outputs = self.sender.follow_up(&mut self.work, now);
             self.outputs.extend(outputs);
@@ -231,6 +243,7 @@ impl Machine {
 
         match self.parent {
             Parent::Supervising => false,
+            // `--on-lost warn` lets the work run without the lease, so nothing is left to guard.
             Parent::Dead if self.policy.on_lost == OnLost::Warn => true,
             Parent::Finishing | Parent::Dead => self.end.is_some() && !self.awaits_processes(),
         }
@@ -242,6 +255,7 @@ impl Machine {
             return None;
         }
 
+        // `NotStopped` or `CommandKilled` has named the work already.
         let is_work_named = self.kill == Kill::GivenUp || self.unexplained_death().is_some();
         let names = if is_work_named || self.end.is_none() {
             self.work.daemon_names()
@@ -260,6 +274,8 @@ impl Machine {
             // A late renewal cannot undo the stop that has begun.
             Order::ValidUntil(_) => {}
             Order::Forward(signal) => {
+                // Even with `--signal-all`, only a terminating signal goes beyond the command's
+                // group.
                 let scope = match self.scope_of_stop() {
                     Scope::All => scope_of_broadcast(signal),
                     scope => scope,
@@ -294,7 +310,8 @@ impl Machine {
 
         match before {
             LeaseState::ValidUntil(_) => self.stop_after_loss(now),
-            // The stop has begun when the lease became overdue.
+            // The stop has begun when the lease became overdue. But if Ctrl-Z has suspended the
+            // work, it could not use its grace time, and gets a new one.
             LeaseState::Overdue => self.plan(Step::RenewGrace),
             LeaseState::Lost => return,
         }
@@ -373,12 +390,15 @@ impl Machine {
     fn take(&mut self, step: Step, now: Duration) {
         match step {
             Step::Send(signal, scope) => {
+                // `--verbose` prints each reported signal. SIGCONT only resumes the work.
                 let is_reported = signal != Signal::CONT;
                 self.send(Delivery::new(signal, scope), is_reported, now);
             }
             Step::SendTyped(signal) => {
                 let delivery = Delivery::new(signal, Scope::All).without_group(&self.work);
-                self.send(delivery, false, now);
+                // `Report::Typed` has told `redlock run` of this signal.
+                let is_reported = false;
+                self.send(delivery, is_reported, now);
             }
             Step::Widen(signal) => {
                 let outputs = self.sender.widen(signal, &mut self.work, now);
@@ -402,6 +422,8 @@ impl Machine {
         }
     }
 
+    /// Sends a signal. With `is_reported`, `redlock run` is told of it, and prints that with
+    /// `--verbose`.
     fn send(&mut self, mut delivery: Delivery, is_reported: bool, now: Duration) {
         if ends_by_default(delivery.signal().as_raw()) {
             self.schedule.restart(now);
@@ -434,10 +456,13 @@ impl Machine {
             Kill::At(_) => {
                 self.kill = Kill::Since(now);
                 self.note_signal(Signal::KILL);
-                self.send(Delivery::new(Signal::KILL, Scope::All), true, now);
+                let is_reported = true;
+                self.send(Delivery::new(Signal::KILL, Scope::All), is_reported, now);
             }
             Kill::Since(since) => {
-                self.send(Delivery::new(Signal::KILL, Scope::All), false, now);
+                // Only the first SIGKILL is reported.
+                let is_reported = false;
+                self.send(Delivery::new(Signal::KILL, Scope::All), is_reported, now);
                 self.give_up_if_due(now.saturating_sub(since));
             }
         }
@@ -450,6 +475,7 @@ impl Machine {
             return;
         }
 
+        // Out of reach means that we lack the permission to signal any process that is left.
         let limit = if self.work.is_out_of_reach() {
             PROTECTED_TIMEOUT
         } else {
@@ -461,6 +487,7 @@ impl Machine {
         }
     }
 
+    /// Returns the state of the wait for [`LogReaders`] after a new table.
     fn next_log_readers(&self, now: Duration) -> LogReaders {
         if !self.work.has_daemons() || !self.sender.awaits_only_log_readers(&self.work) {
             return LogReaders::Awaited;
@@ -475,7 +502,8 @@ impl Machine {
         }
     }
 
-    /// Says why a stop keeps the resource locked. After a loss, SIGKILL ends the wait.
+    /// Tells the user why a stop keeps the resource locked. After a loss there is nothing to
+    /// explain, because the resource is not kept locked.
     fn explain_wait(&mut self, now: Duration) {
         if !self.has_lease() || !self.sender.is_stopping() {
             return;
@@ -485,6 +513,8 @@ impl Machine {
             self.notify(notice);
         }
 
+        // Name what outlives the command, unless only log readers do: the wait for these ends by
+        // itself after the grace time.
         let outlives_command = self.end.is_some_and(|end| now >= end.at + REPORT_DELAY);
         let has_no_limit = self.log_readers == LogReaders::Awaited;
         if outlives_command

@@ -43,18 +43,20 @@ impl Schedule {
         self.next = Duration::MAX;
     }
 
-    /// Notes a reading of this number of threads, and plans the next one.
-    ///
-    /// A signal that does not come through `redlock run` also stops a daemon that has detached
-    /// itself since the last reading.
+    /// Notes a reading that has covered this number of threads, and plans the next one. `is_ending`
+    /// says that the command has ended or that SIGKILL is planned.
     pub(super) fn end_reading(&mut self, now: Duration, threads: u32, is_ending: bool) {
+        // A daemon is spared by a stop only if a reading has seen it detached before. Ctrl-C
+        // reaches the command directly, with no time for a reading first, so read often on a
+        // terminal. Also read often at the end, because the release waits for that.
         let longest = if is_ending || self.has_terminal {
             SHORT_INTERVAL
         } else {
             LONG_INTERVAL
         };
 
-        // Most scripts start their daemons at the beginning.
+        // Most scripts start their daemons at the beginning, so the interval grows: it is a tenth
+        // of the time since the start.
         let interval = (now.saturating_sub(self.started) / 10).clamp(FIRST_INTERVAL, longest);
         let interval = interval
             .max(INTERVAL_PER_THREAD * threads)

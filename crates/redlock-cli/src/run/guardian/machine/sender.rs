@@ -2,6 +2,9 @@
 //!
 //! The *work* is the command with its descendants, except detached daemons. A *stop* is a signal
 //! that tells it to end. A *reload* is one such as SIGHUP, after which it may go on.
+//!
+//! The *guardian* is this process, a helper of `redlock run`. A `Delivery` is one signal with the
+//! processes that have got it. A *reported* signal is one that `--verbose` prints as sent.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,7 +47,8 @@ impl Sender {
         }
     }
 
-    /// Sends a signal to its first receivers.
+    /// Returns the outputs that send a signal to its first receivers, and remembers it as the last
+    /// stop, reload or other signal.
     pub(super) fn send(
         &mut self,
         mut delivery: Delivery,
@@ -67,13 +71,16 @@ impl Sender {
             self.stop = sent;
         }
 
+        // If we lack the permission to signal any of the work, "sent" would mislead.
         outputs(signal, batch, is_reported && !work.is_out_of_reach())
     }
 
-    /// Sends a signal that was just forwarded to the rest of the command's group.
+    /// Sends a signal that was just forwarded to the rest of the command's group, because it seems
+    /// to have been meant for the whole group of `redlock run`.
     pub(super) fn widen(&mut self, signal: Signal, work: &mut Work, now: Duration) -> Vec<Output> {
-        // The guardian is not in the group of `redlock run`. If it has got the signal too, the
-        // sender has chosen processes one by one, as systemd and `kill $(pidof redlock)` do.
+        // The guardian is not in the group of `redlock run`. If it has got the signal too, that was
+        // no signal for the group: its sender has chosen processes one by one, as systemd and `kill
+        // $(pidof redlock)` do. So no further process must get it.
         let received_at = self.received_at.get(&signal.as_raw());
         if received_at.is_some_and(|&time| now < time + REPEAT_WINDOW) {
             return Vec::new();
@@ -84,7 +91,9 @@ impl Sender {
             .flatten()
         {
             if sent.delivery.signal() == signal {
-                return outputs(signal, sent.delivery.widen(work), false);
+                // The signal was reported when it was forwarded.
+                let is_reported = false;
+                return outputs(signal, sent.delivery.widen(work), is_reported);
             }
         }
         Vec::new()
@@ -127,8 +136,8 @@ impl Sender {
         }
     }
 
-    /// Notes a signal that has not come through this program. Its sender has decided about the
-    /// group of the command.
+    /// Notes a stop that has not come through this program, such as Ctrl-C, unless there is one
+    /// already. Its sender has signalled or spared the command's group, so we leave that out.
     pub(super) fn note_stop_from_elsewhere(
         &mut self,
         signal: Signal,
@@ -187,7 +196,8 @@ impl Sent {
     fn follow_up(&mut self, work: &mut Work, now: Duration) -> Vec<Output> {
         let is_late = now >= self.at + WRAPPER_DELAY;
         let batch = self.delivery.follow_up(work, is_late);
-        outputs(self.delivery.signal(), batch, false)
+        let is_reported = false;
+        outputs(self.delivery.signal(), batch, is_reported)
     }
 }
 

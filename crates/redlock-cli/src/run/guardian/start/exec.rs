@@ -12,7 +12,8 @@ use rustix::process::{Pid, getpid};
 use super::{Settings, not_started};
 use crate::exit::Code;
 
-/// Calls exec when the guardian has written to `gate`. Returns only on failure.
+/// Calls exec when the guardian, our parent, has written a byte to `gate`: the process group and
+/// the terminal are ready then. Returns only on failure, with the exit code.
 pub(super) fn run(settings: Settings, mut gate: PipeReader, command: &[OsString]) -> Code {
     #[cfg(target_os = "linux")]
     request_parent_death_signal(settings);

@@ -3,6 +3,9 @@
 //! `redlock run` has several threads, so it cannot fork. It starts this program a second time, with
 //! the hidden subcommand [`SUBCOMMAND`]. That process forks: the parent is the guardian, and the
 //! child prepares itself and calls exec.
+//!
+//! The *guardian* stops the command if the lease is lost or `redlock run` dies. It gets *orders*
+//! from `redlock run` through one pipe, and sends *reports* through another.
 
 mod exec;
 mod not_started;
@@ -65,19 +68,21 @@ impl Settings {
             .arg(policy.is_watched.to_string())
             .arg(self.foreground.to_string())
             .args(command)
+            // A group of its own, so that a signal for the whole job does not kill the guardian.
             .process_group(0);
         Ok(guardian)
     }
 
     /// Parses the arguments between [`SUBCOMMAND`] and the command.
     fn parse(mut args: impl Iterator<Item = OsString>) -> Option<Self> {
+        let ignore_case = false;
         let mut next = || args.next()?.into_string().ok();
         Some(Self {
             parent: Pid::from_raw(next()?.parse().ok().filter(|&pid| pid > 0)?)?,
             policy: Policy {
-                on_lost: OnLost::from_str(&next()?, false).ok()?,
+                on_lost: OnLost::from_str(&next()?, ignore_case).ok()?,
                 grace: Duration::from_nanos(next()?.parse().ok()?),
-                forwarding: Forwarding::from_str(&next()?, false).ok()?,
+                forwarding: Forwarding::from_str(&next()?, ignore_case).ok()?,
                 is_watched: next()?.parse().ok()?,
             },
             foreground: next()?.parse().ok()?,
@@ -103,7 +108,8 @@ pub(crate) fn run(mut args: impl Iterator<Item = OsString>) -> Code {
     result.map_or_else(Failure::report, |()| Code::OK)
 }
 
-/// Starts the command. If this fails, the command does not run.
+/// Starts the command, and returns the loop that watches it. If this fails, the command does not
+/// run.
 fn start(settings: Settings, words: &[OsString]) -> io::Result<Watch> {
     if getppid() != Some(settings.parent) {
         return Err(io::Error::other("redlock was killed"));
@@ -114,6 +120,7 @@ fn start(settings: Settings, words: &[OsString]) -> io::Result<Watch> {
     // The child waits at this pipe until it has its group and the terminal, and is watched.
     let (gate, mut gate_opener) = io::pipe()?;
     let Fork::Parent(command) = fork::fork()? else {
+        // This is the child. `exec::run` returns only if the command could not be executed.
         drop(gate_opener);
         let code = exec::run(settings, gate, words);
         let _ = reports.write_all(&Report::NotExecuted.encode());
@@ -122,6 +129,7 @@ fn start(settings: Settings, words: &[OsString]) -> io::Result<Watch> {
     let command = Pid::from_raw(command).ok_or(Errno::SRCH)?;
 
     let setsid = Setsid::of(words);
+    // `Setsid::First` means that the command line begins with the program `setsid`.
     let terminal = if setsid == Setsid::First {
         // The command makes its own group, in a new session, which has no terminal.
         None
@@ -172,8 +180,9 @@ pub(super) fn this_program() -> Command {
         };
     }
 
-    // After `ld.so OPTIONS redlock`, the link leads to the loader. That hides its own arguments
-    // from the program.
+    // After `ld.so OPTIONS redlock`, the link leads to the loader, which needs `OPTIONS redlock`
+    // again. It hides these words from `args_os`, but `cmdline` has them, each ended by a zero
+    // byte. After an ordinary start no word is hidden.
     let line = fs::read("/proc/self/cmdline").unwrap_or_default();
     let word_count = line.iter().filter(|&&byte| byte == 0).count();
     let hidden_count = word_count.saturating_sub(env::args_os().len());

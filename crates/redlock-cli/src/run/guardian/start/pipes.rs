@@ -58,7 +58,8 @@ pub(super) fn receive() -> io::Result<(PipeReader, PipeWriter)> {
     dup2_stdin(input)?;
     for pipe in [&orders, &reports] {
         fcntl_setfd(pipe, FdFlags::CLOEXEC)?;
-        ioctl_fionbio(pipe, true)?;
+        let non_blocking = true;
+        ioctl_fionbio(pipe, non_blocking)?;
     }
     Ok((orders.into(), reports.into()))
 }

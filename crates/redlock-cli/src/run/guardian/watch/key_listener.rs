@@ -76,6 +76,7 @@ impl KeyListener {
             match self.socket.read_exact(&mut byte) {
                 Ok(()) if byte == [QUERY] => self.open_queries -= 1,
                 Ok(()) => signals.extend(Signal::from_named_raw(byte[0].into())),
+                // `REPLY_TIMEOUT` is over. The next call reads the reply.
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(_) => return None,
             }
@@ -104,6 +105,7 @@ impl AsFd for KeyListener {
 ///
 /// Writes the number of each typed signal to the socket, and replies to each [`QUERY`].
 fn listen(mut socket: UnixStream, group: Pid, terminal: &Terminal) -> io::Result<()> {
+    // Listen for SIGINT and SIGQUIT, except one that the job was started to ignore.
     let ignored = IgnoredSignals::read();
     let numbers: Vec<_> = TYPED
         .map(Signal::as_raw)
@@ -118,13 +120,16 @@ fn listen(mut socket: UnixStream, group: Pid, terminal: &Terminal) -> io::Result
     loop {
         let mut ready =
             [&socket, signals.get_read()].map(|socket| PollFd::new(socket, PollFlags::IN));
-        let result = poll(&mut ready, None);
+        let no_timeout = None;
+        let result = poll(&mut ready, no_timeout);
         let is_queried = result.is_ok() && !ready[0].revents().is_empty();
         if is_queried && socket.read(&mut [0])? == 0 {
             return Ok(());
         }
 
-        // A `redlock run` within the command passes a key on by a signal for the foreground group.
+        // A signal counts as typed if the terminal has sent it. While the group is in the
+        // foreground, one from a process counts too: that is how a `redlock run` within the command
+        // passes Ctrl-C on.
         let typed = signals
             .pending()
             .filter(|info| is_typed(info) || terminal.belongs_to(group));

@@ -4,6 +4,9 @@
 //! The *work* is the command with its descendants, except detached daemons. A *table* is one
 //! reading of its processes. A *key* is a Ctrl-C or Ctrl-\ that the terminal has sent to the
 //! command.
+//!
+//! The *guardian* is this process, which gets *orders* from `redlock run` and sends it *reports*.
+//! The *listener* is its child in the command's group, which tells it of keys.
 
 mod key_listener;
 mod notices;
@@ -145,7 +148,8 @@ impl Watch {
                 }
 
                 if TYPED.contains(&signal) {
-                    // The listener may have got it too, and takes it for a key.
+                    // The listener may have got our SIGINT or SIGQUIT too, and would report it as a
+                    // key. So fetch what it has, and discard that.
                     self.listener.as_mut().and_then(KeyListener::query);
                 }
             }
@@ -205,6 +209,7 @@ impl Watch {
             match orders.read_exact(&mut frame).map(|()| Order::decode(frame)) {
                 Ok(Some(order)) => self.machine.handle(Input::Order(order), now()),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
+                // The pipe is closed or its data is invalid, so no renewal can arrive any more.
                 Ok(None) | Err(_) => {
                     self.orders = None;
                     self.machine.handle(Input::ParentDied, now());
@@ -245,7 +250,8 @@ impl Watch {
                 return;
             }
 
-            // The name is gone with the zombie.
+            // `on_command_end` needs the name of the command, which cannot be read after `wait` has
+            // reaped it. That is why the call above only peeks.
             let name = self.command.and_then(|command| self.system.name(command));
             let Ok(Some((child, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED)
             else {
@@ -257,9 +263,11 @@ impl Watch {
                 .listener
                 .as_ref()
                 .is_some_and(|listener| listener.pid() == child);
+            // `Some` is a child that has ended, and `None` one that was stopped.
             match Status::of(status) {
                 Some(status) if is_command => self.on_command_end(status, name.as_deref()),
                 Some(_) if is_listener => self.listener = None,
+                // An adopted orphan only has to be reaped.
                 Some(_) => {}
                 // A stopped listener would not reply to queries.
                 None if is_listener => drop(kill_process(child, Signal::CONT)),
@@ -297,6 +305,7 @@ impl Watch {
             return;
         }
 
+        // A key may have ended the command, so the machine must learn of keys first.
         self.command = None;
         self.read_keys();
         self.end_listener();

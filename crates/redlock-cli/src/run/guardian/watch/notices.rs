@@ -64,8 +64,9 @@ impl Notices {
             }
         };
 
+        let verbose = false;
         self.reporter
-            .get_or_init(|| Reporter::new(false))
+            .get_or_init(|| Reporter::new(verbose))
             .print(line);
     }
 

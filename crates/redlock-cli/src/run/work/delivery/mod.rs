@@ -6,6 +6,11 @@
 //! The *work* is the command with its descendants, except detached daemons. A *table* is one
 //! reading of its processes. The *clean-up* is what signal handlers start. A *wrapper* is a program
 //! such as `sudo` or `timeout`, which runs the command that its arguments name.
+//!
+//! The *scope* says for which processes a signal is meant: `Main` for the command alone, and after
+//! its end for what it has left; `Program` also for the commands of each shell that gets it;
+//! `Group` for the command's process group; `All` for the whole work. A process is *protected* if
+//! we lack the permission to signal it.
 
 mod clean_up;
 mod receipts;
@@ -87,10 +92,12 @@ impl Delivery {
         self.send(work, &due)
     }
 
-    /// Returns the receivers among the processes that others have left since then.
+    /// Returns the receivers of a later round: processes that lack the signal, and have become due
+    /// since [`begin`](Self::begin), as by the exit of their parent.
     ///
-    /// With `is_late`, wrappers have had the time to forward the signal. A script that sees its
-    /// step end before its own signal goes on to the next step.
+    /// `is_late` says that wrappers have had the time to forward the signal. Only then do the
+    /// processes behind them get it from us: a script that saw its step end before it had the
+    /// signal itself would go on to the next step.
     pub(crate) fn follow_up(&mut self, work: &mut Work, is_late: bool) -> Batch {
         self.router.note_log_readers(work);
         let behind_wrappers = if is_late {
@@ -134,6 +141,8 @@ impl Delivery {
         let mut daemons = BTreeSet::new();
         for process in work.living() {
             let may_be_daemon = self.is_clean_up(process) && clean_up.is_in_new_session(process);
+            // It has neither a parent nor a group leader in the work, or its parent is such a
+            // daemon. Parents are listed before their children.
             let has_left = work.is_unattached(process) || daemons.contains(&process.parent);
             if may_be_daemon && has_left {
                 daemons.insert(process.pid);
@@ -178,6 +187,8 @@ impl Delivery {
 
         match self.scope {
             Scope::Main => false,
+            // While the command runs, an orphan is due only if it ran below a process that got the
+            // signal, and has since lost its parent.
             Scope::Program | Scope::Group | Scope::All => self.router.was_below_receiver(process),
         }
     }
@@ -188,9 +199,12 @@ impl Delivery {
             return BTreeSet::new();
         }
 
+        // A script that has the signal runs its trap only after its present command has ended, so
+        // that command needs the signal too.
         let interrupted = self.router.interrupted_commands(work);
         work.ids_of(|process| {
-            // `unshare --fork` blocks the signal for ever.
+            // A wrapper such as `unshare --fork` keeps the signal blocked and pending (`holds`),
+            // and so never forwards it.
             let is_blocked = work.parent_of(process).is_some_and(|parent| {
                 parent.holds(self.signal) && runs_other_program(parent, process)
             });

@@ -80,17 +80,22 @@ impl Receipts {
         let members = || group.members.iter().copied();
         let is_receiver = |process: &Process| receivers.contains(&process.pid);
 
-        // A process can join a group that has other processes, such as that of the calling script.
+        // Only a group that the work has made may get a signal as a whole. A process can also join
+        // a foreign one, such as that of the calling script.
         let is_own = group.id == work.group() || members().any(|process| process.pid == group.id);
         let is_for_command_alone = scope == Scope::Main && work.has_command();
         if !is_own || is_for_command_alone {
             return false;
         }
 
+        // Only a signal for the group reaches the children of a hidden receiver. Use it, unless a
+        // member would then get the signal twice.
         if members().any(|process| process.is_hidden() && is_receiver(process)) {
             return !members().any(|process| self.contains(process));
         }
 
+        // A signal for the group also reaches children that were forked after the processes were
+        // read. `Scope::Program` wants that only for shells: another program stops its own workers.
         let includes_new_children = match scope {
             Scope::Program => members().any(|process| process.is_shell),
             Scope::Main | Scope::Group | Scope::All => true,
@@ -118,6 +123,7 @@ fn groups_in_order(work: &Work) -> Vec<Group<'_>> {
         by_group.entry(process.group).or_default().push(process);
     }
 
+    // `order` repeats ids. `remove` succeeds only at the first place of each.
     let mut groups = Vec::new();
     for id in order {
         if let Some(members) = by_group.remove(&id) {

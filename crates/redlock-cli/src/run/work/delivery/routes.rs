@@ -3,6 +3,11 @@
 //! A *wrapper* is a program such as `sudo` or `timeout`, which runs the command that its arguments
 //! name. A process is *due* if it must get the signal in this round. The *receipts* are the
 //! processes that have got it.
+//!
+//! The *scope* says for which processes a signal is meant: `Main` for the command alone, and after
+//! its end for what it has left; `Program` also for the commands of each shell that gets it;
+//! `Group` for the command's process group; `All` for all descendants except daemons. A *guardian*
+//! is the helper process with which a `redlock run` signals its command.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,7 +74,8 @@ impl Router {
         }
     }
 
-    /// Notes the log readers. When their script has exited, nothing shows what they read.
+    /// Notes the processes that read a script's output, as `tee` does after `exec > >(tee log)`, so
+    /// that they get no signal. They can be recognized only while their script lives.
     pub(super) fn note_log_readers(&mut self, work: &Work) {
         for process in work.living() {
             let Some(parent) = work.parent_of(process) else {
@@ -138,9 +144,12 @@ impl Router {
             let has_signal = receipts.contains(process);
             let route = match inherited {
                 Some(route @ (Route::Forwarded | Route::InnerGuardian)) => route,
+                // It has the signal already, as from the terminal. Go on to its children.
                 _ if is_due && has_signal => Route::Forwarded,
                 _ if is_due => Route::Direct,
                 Some(route) if !has_signal => route,
+                // It is not due, and the signal does not come to it or has come in an earlier
+                // round.
                 _ => continue,
             };
 
@@ -158,6 +167,7 @@ impl Router {
     fn known_reach(&self, parent: Reached<'_>, child: &Process) -> Option<Reach> {
         let gets_signal = match parent.route {
             Route::Forwarded => true,
+            // redlock lacks the permission to signal a protected process.
             Route::Direct | Route::InnerGuardian => !parent.process.is_protected,
             Route::Presumed | Route::Unknown => false,
         };
@@ -203,6 +213,8 @@ impl Router {
             Route::Presumed => Forwarder::Wrapper,
             Route::Unknown => Forwarder::Unknown,
         };
+        // Such a shell survives the signal, and goes on waiting for its command. Any other dies of
+        // it, and its commands become due as orphans.
         if shell.handles(self.signal) || shell.ignores(self.signal) {
             self.scripts.add(shell, forwarder, child);
         }
@@ -212,16 +224,20 @@ impl Router {
     /// Returns how the signal comes to the child of a program that is no shell.
     fn route_below_program(&self, parent: Reached<'_>, child: &Process) -> Option<Route> {
         let program = parent.process;
+        // An inner `redlock run` forwards the signal to its own command.
         if program.name == GUARDIAN_NAME {
             return None;
         }
 
-        // `time` ignores SIGINT, and relies on the terminal.
+        // A wrapper that ignores the signal never forwards it, so we must signal its child. `time`
+        // does that with SIGINT, and relies on the terminal.
         let drops_signal = program.ignores(self.signal) && runs_other_program(program, child);
         match parent.route {
             Route::Direct if drops_signal => Some(Route::Direct),
+            // The parent may never get the signal, so nothing is presumed even if it is a wrapper.
             Route::Unknown => self.route_of_worker(),
             _ if wraps(program, child) => Some(Route::Presumed),
+            // An ordinary program decides about its own workers.
             _ => self.route_of_worker(),
         }
     }

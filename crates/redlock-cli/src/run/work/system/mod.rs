@@ -153,6 +153,7 @@ fn describe(processes: &mut [Process], detail: Detail) {
         }
     }
 
+    // Only this level asks which processes are shells and wrappers.
     let needs_programs = detail == Detail::Programs;
     let child_count = |pid| children.get(&pid).map_or(0, BTreeSet::len);
     let has_inner_guardian = processes
@@ -166,11 +167,14 @@ fn describe(processes: &mut [Process], detail: Detail) {
             continue;
         }
 
+        // The guardian of a `redlock run` within the command signals the commands of its shells.
+        // These shells must be known, so that their commands do not get the signal twice.
         let needs_shells = needs_programs || has_inner_guardian;
         process.is_shell = needs_shells && procfs::is_shell(process.pid);
         process.reads_parent_output = needs_programs && procfs::reads_parent_output(process);
 
-        // A wrapper has one child.
+        // A wrapper has one child, and is recognized by comparing the command lines of the two. For
+        // one that can signal a whole group, the options say whether it does.
         let is_in_chain = child_count(process.pid) == 1 || child_count(process.parent) == 1;
         let is_group_wrapper = GROUP_WRAPPERS.contains(&process.name.as_str());
         if is_group_wrapper || (needs_programs && is_in_chain) {
@@ -178,8 +182,10 @@ fn describe(processes: &mut [Process], detail: Detail) {
         }
 
         if needs_programs && child_count(process.pid) > 0 {
-            // In this order, a child that ends meanwhile shows in the second list, and is not taken
-            // for a signal.
+            // A waiting shell wakes only for a signal or the end of a child, so its count of
+            // wake-ups (`add_status`) can show later that it got a signal. The children are read
+            // again after that count: if one has ended meanwhile, the shell does not count as
+            // waiting.
             let is_waiting = process.is_shell && procfs::is_waiting(process.pid);
             procfs::add_status(process);
             if is_waiting {

@@ -77,7 +77,8 @@ pub(super) fn is_shell(pid: i32) -> bool {
         Ok(program) if !is_many_programs(&program.to_string_lossy()) => {
             wrappers::is_shell(&program.to_string_lossy())
         }
-        // The link of another user's process cannot be read.
+        // The link cannot be read, as for another user's process, or names a file such as busybox.
+        // The command line names the program then.
         _ => words(pid)
             .iter()
             .find(|word| !is_many_programs(word))
@@ -121,6 +122,7 @@ pub(super) fn add_status(process: &mut Process) {
         number.unwrap_or_default()
     };
 
+    // The signals that are both pending and blocked.
     process.held = field("ShdPnd:", 16) & field("SigBlk:", 16);
     process.wakeups = field("voluntary_ctxt_switches:", 10);
 }

@@ -2,6 +2,9 @@
 //!
 //! A process is *hidden* if `/proc` does not show it, as under `hidepid`. The *lists* are the files
 //! in which Linux names the children of a process.
+//!
+//! A *subreaper* (`adopts_orphans`) becomes the parent of each descendant that loses its own. The
+//! *root* is this process.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,13 +39,17 @@ impl Search {
             None
         };
         let has_proc = shown.is_some();
-        let root = shown.or_else(|| hidden(pid, 0)).unwrap_or_default();
+        let unknown_parent = 0;
+        let root = shown
+            .or_else(|| hidden(pid, unknown_parent))
+            .unwrap_or_default();
+        let unknown_start_time = 0;
 
         Self {
             root,
             has_proc,
             adopts_orphans,
-            known: [(command, 0)].into(),
+            known: [(command, unknown_start_time)].into(),
             others: BTreeMap::new(),
         }
     }
@@ -68,6 +75,7 @@ impl Search {
 
         // The lists lead neither to orphans that went elsewhere, nor below a hidden process.
         let has_gaps = !self.adopts_orphans || found.values().any(Process::is_hidden);
+        // Reading all of `/proc` is slow, and `Detail::Tree` asks only for what is cheap to find.
         let must_fill_gaps = has_gaps && detail > Detail::Tree;
         if self.has_proc && (!has_lists || must_fill_gaps) {
             self.add_from_all_processes(&mut found, group);
@@ -163,7 +171,8 @@ impl Search {
                 continue;
             };
 
-            // Without a subreaper, an orphan of the work has a parent among the others too.
+            // A process is no descendant if it is older than this one, or if its parent is none.
+            // The latter holds only for a subreaper: otherwise our orphans get such a parent too.
             let is_below_other = self.adopts_orphans && self.others.contains_key(&process.parent);
             if process.started < self.root.started || is_below_other {
                 self.others.insert(pid, inode);
