@@ -7,7 +7,7 @@ use redis::{Client, FromRedisValue, PushInfo, PushKind, RedisResult, Value, cmd}
 use redlock_core::{Cause, CauseKind, Instant, Problem};
 
 use super::Sentinels;
-use super::replies::{CachedInfo, Instance, announced_replicas, unannounced_replicas};
+use super::replies::{CachedInfo, InstanceFields, announced_replicas, unannounced_replicas};
 use super::rules::replicas::ListedReplica;
 use super::rules::{FailoverStage, Listing, PeerQuery, Primary, Query, QueryReply, SentinelReport};
 use crate::redis::codec::is_refusal;
@@ -170,10 +170,10 @@ impl Sentinels {
                 return None;
             }
             let words = ["REPLICAS", service];
-            Some(sentinel.query::<Vec<Instance>>(&words).await)
+            Some(sentinel.query::<Vec<InstanceFields>>(&words).await)
         };
         let (state, list) = join(sentinel.query(&["MASTER", service]), list).await;
-        let state: Instance = state.map_err(|cause| self.explain_failed_report(cause))?;
+        let state: InstanceFields = state.map_err(|cause| self.explain_failed_report(cause))?;
         let stage = state.failover_stage();
 
         // Until the end of its failover, the leader has the new epoch beside the old address.
@@ -242,8 +242,8 @@ impl Sentinels {
     async fn all_replicas(
         &self,
         sentinel: &SentinelConnection<impl Connection>,
-        primary: &Instance,
-        list: &[Instance],
+        primary: &InstanceFields,
+        list: &[InstanceFields],
     ) -> Vec<ListedReplica> {
         let mut replicas = announced_replicas(primary, list);
 
@@ -265,13 +265,13 @@ impl Sentinels {
         let others = ["SENTINELS", &*self.0.service];
         let (id, peers) = join(
             sentinel.query::<String>(&["MYID"]),
-            sentinel.query::<Vec<Instance>>(&others),
+            sentinel.query::<Vec<InstanceFields>>(&others),
         )
         .await;
 
         Listing {
             id: id.ok().map(Into::into),
-            peers: peers.map(|it| it.iter().filter_map(Instance::to_peer).collect()),
+            peers: peers.map(|it| it.iter().filter_map(InstanceFields::to_peer).collect()),
         }
     }
 }

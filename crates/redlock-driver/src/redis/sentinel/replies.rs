@@ -12,7 +12,7 @@ use super::rules::{FailoverStage, Peer};
 use crate::redis::codec::{InfoFields, address_name};
 
 /// The reply to `SENTINEL MASTER`, or one entry of `SENTINEL REPLICAS` or `SENTINEL SENTINELS`.
-pub(super) struct Instance(BTreeMap<String, String>);
+pub(super) struct InstanceFields(BTreeMap<String, String>);
 
 /// A server's last reply to `INFO`, from `SENTINEL INFO-CACHE`.
 pub(super) struct CachedInfo {
@@ -20,7 +20,7 @@ pub(super) struct CachedInfo {
     text: String,
 }
 
-impl Instance {
+impl InstanceFields {
     pub(super) fn address(&self) -> Option<(String, u16)> {
         let host = self.0.get("ip")?.clone();
         let port = self.text("port").parse().ok()?;
@@ -143,7 +143,10 @@ impl Instance {
 }
 
 /// Reads the reply to `SENTINEL REPLICAS`, given that to `SENTINEL MASTER`.
-pub(super) fn announced_replicas(primary: &Instance, list: &[Instance]) -> Vec<ListedReplica> {
+pub(super) fn announced_replicas(
+    primary: &InstanceFields,
+    list: &[InstanceFields],
+) -> Vec<ListedReplica> {
     // Until the end of its failover, the leader has the old primary and the new one in each
     // other's place.
     let is_promoted = primary.failover_stage() == FailoverStage::Promoted;
@@ -215,7 +218,7 @@ impl CachedInfo {
     }
 }
 
-impl FromRedisValue for Instance {
+impl FromRedisValue for InstanceFields {
     fn from_redis_value(value: Value) -> Result<Self, ParsingError> {
         redis::from_redis_value(value).map(Self)
     }
@@ -252,12 +255,12 @@ mod tests {
     use super::*;
 
     /// Makes an instance from words such as `port=1`. These replace the fields of a healthy one.
-    fn instance(fields: &str) -> Instance {
+    fn instance(fields: &str) -> InstanceFields {
         let words = format!("ip=r port=1 runid=r master-host=p master-port=1 {fields}");
         let pairs = words
             .split_whitespace()
             .map(|it| it.split_once('=').unwrap());
-        Instance(pairs.map(|(name, it)| (name.into(), it.into())).collect())
+        InstanceFields(pairs.map(|(name, it)| (name.into(), it.into())).collect())
     }
 
     fn replica(fields: &str) -> ListedReplica {

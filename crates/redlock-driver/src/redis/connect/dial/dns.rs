@@ -57,8 +57,8 @@ struct RunningLookUp {
     answer: SharedLookUp,
 }
 
-type SharedLookUp = Shared<BoxFuture<'static, Answer>>;
-type Answer = Result<Vec<SocketAddr>, Cause>;
+type SharedLookUp = Shared<BoxFuture<'static, DnsAnswer>>;
+type DnsAnswer = Result<Vec<SocketAddr>, Cause>;
 
 impl Resolver {
     /// Returns the addresses of `name` with `port`. With `may_fall_back`, these are the last ones
@@ -186,7 +186,7 @@ async fn ask(
     host: &Mutex<Host>,
     look_up: LookUp,
     may_fall_back: bool,
-) -> Answer {
+) -> DnsAnswer {
     collect_abandoned(host);
 
     let now = runtime.now();
@@ -225,7 +225,7 @@ fn collect_abandoned(host: &Mutex<Host>) {
     }
 }
 
-fn to_answer(result: io::Result<Vec<SocketAddr>>) -> Answer {
+fn to_answer(result: io::Result<Vec<SocketAddr>>) -> DnsAnswer {
     let cause = match result {
         Ok(addresses) if !addresses.is_empty() => return Ok(addresses),
         Ok(_) => Cause::described(CauseKind::Unreachable, "the host has no address"),
@@ -258,8 +258,8 @@ impl Host {
         &mut self,
         now: Instant,
         look_up: &RunningLookUp,
-        answer: Option<Answer>,
-    ) -> Answer {
+        answer: Option<DnsAnswer>,
+    ) -> DnsAnswer {
         if now >= look_up.late_at() {
             self.slow_until = now.saturating_add(backoff::BACKGROUND);
         } else if answer.is_some() {
@@ -286,7 +286,7 @@ impl Host {
     }
 
     /// Stores the addresses that a look-up has brought, once.
-    fn on_end(&mut self, look_up: &SharedLookUp, answer: &Answer) {
+    fn on_end(&mut self, look_up: &SharedLookUp, answer: &DnsAnswer) {
         // Of the callers that share a look-up, a slow one must not undo the answer of a later one.
         let ended = self.running.take_if(|it| it.answer.ptr_eq(look_up));
         if ended.is_none() {

@@ -16,7 +16,7 @@ use crate::request::script_fault;
 
 /// The arguments of a check's `WAIT`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Check {
+pub(crate) struct ReplicaCheck {
     pub(crate) replicas: usize,
     pub(crate) timeout: Duration,
 }
@@ -39,7 +39,7 @@ struct OnlineReplica {
     offset: u64,
 }
 
-impl Check {
+impl ReplicaCheck {
     /// Appends `WAIT` and `ROLE`.
     pub(super) fn pack(self, out: &mut PackedPipeline) {
         let replicas = self.replicas.to_string();

@@ -23,7 +23,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant, Reply, Token};
 use self::batch::BatchSize;
 pub(crate) use self::batch::{Batch, BatchId, CallResult, MAX_BATCH, Mode};
 pub(crate) use self::batch_replies::BatchReplies;
-pub(crate) use self::check::{Check, Checked};
+pub(crate) use self::check::{Checked, ReplicaCheck};
 pub(crate) use self::entry::{Answer, Delivery, Entry, Repeat};
 use self::in_flight::{InFlightBatches, SentBatch};
 use crate::redis::codec::{self, Capabilities, Next};
@@ -57,7 +57,7 @@ pub(crate) struct Pipeline<S> {
     acquiring: BTreeSet<Token>,
 
     /// The check at the end of the next batch, which may have no requests.
-    next_check: Option<Check>,
+    next_check: Option<ReplicaCheck>,
     /// An empty list for the requests of the next batch.
     spare: VecDeque<Entry<S>>,
     size: BatchSize,
@@ -129,7 +129,7 @@ impl<S> Pipeline<S> {
     }
 
     /// Ends the next batch with this check.
-    pub(crate) const fn plan_check(&mut self, check: Check) {
+    pub(crate) const fn plan_check(&mut self, check: ReplicaCheck) {
         self.next_check = Some(check);
     }
 

@@ -26,7 +26,9 @@ use self::held_reply::{ExpiredReply, HeldReply};
 use self::wait_timeout::wait_timeout;
 use super::View;
 use super::replicas::{Candidates, Write, WriteKind};
-use crate::redis::rules::pipeline::{Answer, BatchId, Check, Checked, Entry, Liveness, Pipeline};
+use crate::redis::rules::pipeline::{
+    Answer, BatchId, Checked, Entry, Liveness, Pipeline, ReplicaCheck,
+};
 use crate::request::RequestId;
 
 /// The replies of a node that lack evidence, and the state of its checks.
@@ -191,7 +193,7 @@ impl<S> Evidence<S> {
         scope: CheckScope,
         connection: &'a Pipeline<S>,
         waiting: impl Iterator<Item = &'a Entry<S>>,
-    ) -> Option<Check> {
+    ) -> Option<ReplicaCheck> {
         let candidates = view.candidates()?;
         let generation = connection.generation();
         let asks_replicas = self.coverage.is_sentinel_late(now, view)
@@ -222,7 +224,7 @@ impl<S> Evidence<S> {
             }
         };
 
-        Some(Check {
+        Some(ReplicaCheck {
             replicas: self.replicas_to_await(candidates),
             timeout,
         })

@@ -29,7 +29,7 @@ use std::sync::Arc;
 
 use redlock_core::Instant;
 
-use self::candidates::{Candidate, LeftOut};
+use self::candidates::{CandidateReplica, LeftOut};
 pub(crate) use self::candidates::{Candidates, Write, WriteKind};
 pub(crate) use self::election::Electorate;
 use self::listed::Opinion;
@@ -88,7 +88,7 @@ impl ReplicaRule {
         for names in reports.names_by_server() {
             let grant_votes = reports.votes(&names, WriteKind::Grant);
             let renewal_votes = reports.votes(&names, WriteKind::Renewal);
-            let candidate = Candidate {
+            let candidate = CandidateReplica {
                 names,
                 grants: reports.count(&grant_votes),
                 renewals: reports.count(&renewal_votes),
@@ -107,7 +107,7 @@ impl ReplicaRule {
         self.unseen.remove(name);
     }
 
-    fn remember(&mut self, candidate: &Candidate, votes: &[Vote]) {
+    fn remember(&mut self, candidate: &CandidateReplica, votes: &[Vote]) {
         let has_vote = |opinion| votes.iter().any(|vote| vote.opinion == opinion);
 
         if has_vote(Opinion::MayPromote) {
@@ -118,8 +118,9 @@ impl ReplicaRule {
     }
 
     /// Applies step 6 of the rule.
-    fn leave_out_unseen(&self, candidates: &mut [Candidate]) {
-        let is_unseen = |it: &Candidate| it.names.iter().all(|name| self.unseen.contains(name));
+    fn leave_out_unseen(&self, candidates: &mut [CandidateReplica]) {
+        let is_unseen =
+            |it: &CandidateReplica| it.names.iter().all(|name| self.unseen.contains(name));
 
         // Without enough sentinels and without any replica, nothing would show a partition.
         let has_other_replica = candidates

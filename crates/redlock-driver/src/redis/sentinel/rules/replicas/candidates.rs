@@ -7,11 +7,11 @@ use redlock_core::Instant;
 
 /// The replicas that any sentinel lists, and the writes that each must confirm.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Candidates(Vec<Candidate>);
+pub(crate) struct Candidates(Vec<CandidateReplica>);
 
 /// One replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Candidate {
+pub(super) struct CandidateReplica {
     /// The names by which sentinels list it. There is at least one.
     pub(super) names: Vec<Arc<str>>,
     pub(super) grants: LeftOut,
@@ -55,7 +55,7 @@ impl Write {
 }
 
 impl Candidates {
-    pub(super) const fn new(candidates: Vec<Candidate>) -> Self {
+    pub(super) const fn new(candidates: Vec<CandidateReplica>) -> Self {
         Self(candidates)
     }
 
@@ -113,12 +113,12 @@ impl Candidates {
         missing
     }
 
-    fn find(&self, address: &Arc<str>) -> Option<&Candidate> {
+    fn find(&self, address: &Arc<str>) -> Option<&CandidateReplica> {
         self.0.iter().find(|it| it.names.contains(address))
     }
 }
 
-impl Candidate {
+impl CandidateReplica {
     fn must_confirm(&self, write: Write) -> bool {
         let left_out = match write.kind {
             WriteKind::Grant => self.grants,
@@ -171,8 +171,8 @@ mod tests {
         list.split(separator).map(Arc::from).collect()
     }
 
-    fn candidate(aliases: &str, left_out: LeftOut) -> Candidate {
-        Candidate {
+    fn candidate(aliases: &str, left_out: LeftOut) -> CandidateReplica {
+        CandidateReplica {
             names: names(aliases, '='),
             grants: left_out,
             renewals: left_out,
