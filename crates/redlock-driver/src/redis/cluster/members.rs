@@ -1,4 +1,7 @@
 //! Connects to the members of a cluster, and asks them for the map of slots.
+//!
+//! The *seeds* are the members that the URL names. A connection with `pushes` is for watching keys,
+//! and one without is for requests.
 
 use std::mem;
 use std::ops::ControlFlow;
@@ -103,13 +106,16 @@ impl Members {
             Err(cause) => cause,
         };
 
-        // If only a redirect has named the primary, the names for its certificate are missing.
+        // A certificate may be for a name that only the map has. If only a redirect has named the
+        // primary, that may be why it was rejected, and another try with a new map can succeed.
         let lacks_names = cause.kind() == CauseKind::Rejected && !was_in_map;
         // If the primary has been replaced, the requests that wait go to its successor.
         let may_be_replaced = cause.kind() == CauseKind::Unreachable;
         let is_for_requests = pushes.is_none();
 
         if is_for_requests && (lacks_names || may_be_replaced) {
+            // Missing names are worth a long wait, because the dial may then succeed. In the other
+            // case it has failed, and the wait only delays its error.
             let limit = if lacks_names {
                 DIAL_TIMEOUT
             } else {
@@ -279,8 +285,10 @@ impl Members {
         attempt: &Attempt,
     ) -> Result<(R::Connection, SlotMap), Cause> {
         let server = self.server(member)?;
-        let attempt = attempt.with_fallback(true);
-        let connected = server.connect(runtime, &attempt, None).await;
+        let may_use_last_addresses = true;
+        let attempt = attempt.with_fallback(may_use_last_addresses);
+        let pushes = None;
+        let connected = server.connect(runtime, &attempt, pushes).await;
         let connection = connected.map_err(|cause| explain_refusal(cause, member))?;
 
         let command = cmd("CLUSTER").arg("SLOTS").to_owned();

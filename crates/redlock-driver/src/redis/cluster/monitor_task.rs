@@ -4,6 +4,10 @@
 //! It runs while there are requests, or releases that a failover could undo. It asks the cluster
 //! while a shard is silent or slots move. Otherwise it asks once in 20 seconds, because no reply
 //! tells that the URL leads to another cluster, or that a primary which allows reads is cut off.
+//!
+//! A *shard* is the node of one primary. The *map* says which primary has each slot, and a primary
+//! without slots in it is *replaced*. `last_id` is the id of the last request to any shard, so a
+//! change of it shows that a request has come.
 
 use std::future::pending;
 use std::pin::pin;
@@ -77,6 +81,7 @@ impl<R: Connect> ClusterConnection<R> {
                 if health.doubts_map {
                     refresh.request();
                 }
+                // This is the query that is due once in 20 seconds.
                 if self.members.begin_check(now) {
                     let deadline = now.saturating_add(URL_TIMEOUT);
                     url_query = Some(Box::pin(self.members.follow_url(runtime, deadline)));
@@ -107,7 +112,9 @@ impl<R: Connect> ClusterConnection<R> {
         let mut all = ShardHealth::default();
         for shard in shards.kept {
             let health = self.check_shard(&shard, has_manager);
-            let has_forwarded = self.forward(&shard.primary, true);
+            // Requests that pause, as after `TRYAGAIN`, get their next try with each check.
+            let ends_pauses = true;
+            let has_forwarded = self.forward(&shard.primary, ends_pauses);
 
             all.has_requests |= health.has_requests || has_forwarded;
             all.is_watching |= health.is_watching;
@@ -135,8 +142,10 @@ impl<R: Connect> ClusterConnection<R> {
         };
 
         shard.node.input(|machine, now| {
-            // A primary with another name will reply to the requests that it has, so its
-            // connections stay until then.
+            // A renamed primary is the same server under another address. As for a replaced one,
+            // its last releases are repeated at the new address. But it will reply to the requests
+            // that it has, so the machine is not told that it is replaced, which could close its
+            // connections.
             if is_renamed {
                 machine.repeat_recent_releases(now);
             }

@@ -1,4 +1,7 @@
 //! Sends each request to the primary of its slot, and on to another if it is redirected.
+//!
+//! A *shard* is the node of one primary. The *monitor* is the task that checks the shards, and
+//! drops those whose primaries have lost their slots.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -61,7 +64,8 @@ impl<R: Connect> ClusterConnection<R> {
         sink: Arc<dyn ReplySink>,
         options: SendOptions,
     ) -> Result<RequestId, Box<Request>> {
-        // The renewal of a claim may run while its slot moves, because it adds and removes no key.
+        // A script must not run while its slot moves: see `add_missing_key`. Only the renewal of a
+        // claim may, because it adds and removes no key.
         if request.is_script() && request.role != Role::Extend {
             add_missing_key(&mut request);
         }
@@ -69,8 +73,8 @@ impl<R: Connect> ClusterConnection<R> {
             self.probe_down_shards(&request);
         }
 
-        // An acquire without a reply may be at any shard. It must not follow a redirect after its
-        // release has been sent.
+        // If this is the release of an acquire without a reply, that acquire may be at any shard.
+        // All are told, because after a redirect it would run behind its release and leave a key.
         if options.follows_unanswered
             && let Some(token) = request.token_of(Role::Release)
         {
@@ -81,7 +85,7 @@ impl<R: Connect> ClusterConnection<R> {
 
         let node = self.shard(self.owner(&request.key));
         let id = node.send(now, request, sink, options)?;
-        // The monitor keeps a shard while there is another reference to it.
+        // The monitor cannot remove a shard while this reference exists, so it is dropped first.
         drop(node);
         self.start_monitor();
         Ok(id)
@@ -219,6 +223,7 @@ impl<R: Connect> ClusterConnection<R> {
 
         let mut shards = lock(&self.shards);
         shards.on_forwarded();
+        // The target of an `ASK` may have no slot yet, and must not be dropped for that.
         if is_ask {
             shards.on_importing(now, &target);
         }
@@ -230,7 +235,9 @@ impl<R: Connect> ClusterConnection<R> {
 
 impl<R: Connect> Router for ClusterConnection<R> {
     fn reroute(self: Arc<Self>, from: &ShardAddress) {
-        if self.forward(from, false) {
+        // Requests that pause wait for the next check of the monitor.
+        let ends_pauses = false;
+        if self.forward(from, ends_pauses) {
             // If the monitor is about to end, a new id keeps it running for the requests that have
             // moved.
             self.last_id.fetch_add(1, Ordering::SeqCst);

@@ -12,6 +12,7 @@ pub(crate) fn encode(request: &Request, syntax: Syntax, out: &mut PackedPipeline
     let replacement = request.replacement();
     let replacement = replacement.as_ref().map(|token| token.as_bytes());
 
+    // The 0 says that no further words follow those in the array.
     match (syntax, token, ttl.as_deref()) {
         (Syntax::SetNx, Some(token), Some(ttl)) => {
             out.push([b"SET", key, token, b"NX", b"PX", ttl], 0);
@@ -24,6 +25,7 @@ pub(crate) fn encode(request: &Request, syntax: Syntax, out: &mut PackedPipeline
         (Syntax::DelEx, Some(token), _) => out.push([b"DELEX", key, b"IFEQ", token], 0),
         (Syntax::Get, ..) => out.push([b"GET", key], 0),
         (Syntax::Pttl, ..) => out.push([b"PTTL", key], 0),
+        // `EVAL` and `EVALSHA` are left: a request has all words that its plain commands need.
         (_, token, ttl) => {
             let words = LeaseWords {
                 token,
@@ -45,6 +47,9 @@ struct LeaseWords<'a> {
 
 /// Appends a request as the call of its script. Each script expects those of the keys and arguments
 /// below that its requests have, in this order.
+///
+/// The *proposal* is a fencing number for the counter in the *fence* key. The *replacement* is the
+/// value that a delayed release leaves. The *ticket* is the token that a take-over replaces.
 #[inline]
 fn encode_script(
     request: &Request,

@@ -41,6 +41,7 @@ pub(crate) fn error_reply(error: &RedisError) -> Result<Reply, Fault> {
         | ErrorKind::NoValidReplicasFoundBySentinel
         | ErrorKind::EmptySentinelList
         | ErrorKind::ClusterConnectionNotFound => Fault::Unknown(cause(CauseKind::Unreachable)),
+        // The reply could not be parsed, or the kind is new in the crate.
         _ => Fault::Unknown(cause(CauseKind::UnexpectedReply)),
     })
 }
@@ -79,6 +80,7 @@ pub(crate) fn connect_cause(error: &RedisError, password: Option<&str>) -> Cause
             | ErrorKind::EmptySentinelList
             | ErrorKind::ClusterConnectionNotFound,
         ) => CauseKind::Unreachable,
+        // Neither the network nor a reply has failed: the crate refuses the settings or the peer.
         (None, _) => CauseKind::Rejected,
     };
     let text = match (reply_code(error), io_error(error)) {

@@ -30,8 +30,10 @@ impl Rejection {
             _ => None,
         };
         let error = match reply {
+            // A missing reply says nothing about the syntax, and 0 and 1 are the usual results.
             Err(_) | Ok(Reply::Int(0 | 1)) => return None,
             Ok(Reply::Error(error)) => error,
+            // An extension or a release has no other result. For other roles, `unclear` is `None`.
             Ok(_) => return unclear,
         };
 
@@ -49,6 +51,7 @@ impl Rejection {
             // reason.
             ErrorClass::Generic if says(MAX_CLIENTS) => None,
             ErrorClass::Generic | ErrorClass::Other if !is_from_proxy(error) => unclear,
+            // The error is about the state of the server or the key, or a proxy has no server.
             _ => None,
         }
     }

@@ -4,6 +4,10 @@
 //! that releases, a plain acquire ([`SET`]) is a *first acquire*, and is sent as a script. If that
 //! is rejected, a *check* sends the delete of its token in other syntaxes. If one works, `SET NX`
 //! follows.
+//!
+//! A *syntax* is one way to write a request: as a plain command, or as a script by its *text*
+//! (`EVAL`) or its *digest* (`EVALSHA`). A rejection is *unclear* if the error is unknown, so that
+//! the command may have run. The *capabilities* are what the server has accepted and rejected.
 
 use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Reply, ServerError};
 
@@ -205,6 +209,7 @@ impl SyntaxFallback {
             self.rejected = Some(Box::new(rejected));
         }
 
+        // After `NOSCRIPT` the server takes scripts and only lacks this one, so its text is next.
         if needs_text && !self.tried.contains(Syntax::Eval) {
             self.step = FallbackStep::Send(Syntax::Eval);
             return Next::Again(fault);
@@ -219,8 +224,8 @@ impl SyntaxFallback {
         request: &Request,
         reply: Result<Reply, Fault>,
     ) -> Next {
-        // If the probe has no reply, its fault is the result. With the rejection of an earlier
-        // syntax instead, a release would not be sent again.
+        // If the probe has no reply, its fault is the result, so that the node repeats a release.
+        // The rejection of an earlier syntax would count as the final reply.
         if reply.is_err() {
             return Next::Done(reply);
         }
@@ -259,7 +264,8 @@ impl SyntaxFallback {
 
         match (rejection, reply) {
             (Some(rejection), Ok(reply)) => {
-                // An unclear error of the acquire's script does not rule out the delete's script.
+                // The checks skip the syntaxes in `tried`. After an unclear error of the acquire's
+                // script, the delete's script may still work, so that syntax is not added.
                 if is_check || rejection != Rejection::Unclear {
                     self.tried.insert(syntax);
                 }
@@ -279,6 +285,7 @@ impl SyntaxFallback {
                     Next::Done(Err(Fault::NotExecuted(Cause::new(CauseKind::Timeout))))
                 }
             }
+            // The acquire's script has run, or there is a failure that no other syntax would avoid.
             (_, reply) => Next::Done(reply),
         }
     }

@@ -1,4 +1,7 @@
 //! One server: its address and credentials, and how to open a connection to it.
+//!
+//! An *attempt* is one try to get a connection. Its *path* records the steps towards this server,
+//! so that a timeout can name the slow one. A *route* gives the runtime the resolved addresses.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -151,6 +154,7 @@ impl Server {
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
         let addresses = self.look_up(runtime, attempt, path).await?;
+        // An earlier attempt may still be connecting to the same addresses, and gets time first.
         path.wait_for_turn(runtime, addresses.as_deref().unwrap_or_default())
             .await;
         let (client, provider_failure) = self.ask_providers(runtime, attempt, path).await?;
@@ -234,6 +238,8 @@ impl Server {
         route: Option<&Route>,
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
+        // `others` are the names besides the host. Each that is tried takes a connection of its
+        // own.
         let attempt = |name| Box::pin(open_as(runtime, client, name, route, pushes)) as _;
         let others = self.other_names.all();
 
@@ -314,6 +320,8 @@ impl fmt::Debug for Server {
 
 /// Opens a connection to the server of `client`. Its certificate must be for `name`, or without
 /// that for its host.
+///
+/// Returns `None` if the runtime cannot receive push messages or check another name, and has to.
 async fn open_as<R: Connect>(
     runtime: &R,
     client: &Client,

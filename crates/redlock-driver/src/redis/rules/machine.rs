@@ -16,6 +16,11 @@
 //! | probe | a command that changes nothing, and shows whether the server replies |
 //! | held | a reply that lacks *evidence* that no failover by sentinels loses it |
 //! | check | `WAIT` and `ROLE`, which get that evidence from replicas if a sentinel is late |
+//! | entry | a request with the state of its tries. Its *sink* takes the reply to its caller |
+//! | test | the wait for the first reply on a connection that was idle, and may be dead |
+//! | view | what all sentinels say. Its *verdict* names the primary, or says why there is none |
+//! | leaving | a request on its way to another primary of a cluster |
+//! | overtaken | an acquire whose release has been sent, so that it must get no further try |
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -323,6 +328,8 @@ impl<S> NodeMachine<S> {
             self.dialer.raise_timeout(options.reply_timeout);
             self.out.wake_at(entry.request.deadline);
 
+            // If this is a release, its acquire may still be executed on a retired connection. A
+            // copy of the release then follows it there.
             for retired in self.connections.retired_mut() {
                 self.releases.follow_acquire(retired, entry);
             }
@@ -339,6 +346,8 @@ impl<S> NodeMachine<S> {
     }
 
     /// Dials for a new request if there is no connection, and tests one that was idle.
+    ///
+    /// `is_urgent` marks a release that is written without waiting for the end of a test.
     #[inline]
     fn prepare_connection(&mut self, now: Instant, request: &Request, is_urgent: bool) {
         self.dialer.on_request();
@@ -352,9 +361,11 @@ impl<S> NodeMachine<S> {
             Phase::Up if self.needs_test(now) => self.begin_test(now, request),
             Phase::Up => self.mark_used(now),
             Phase::Idle | Phase::Down(_) if self.dialer.is_idle() => self.connect(now),
+            // A dial, a test or a failover is under way already, or the node is closed.
             _ => {}
         }
 
+        // If the request must not be risked on an untested connection, a probe goes first.
         if let Phase::Testing(test) = &mut self.phase
             && let Some(connection) = self.connections.current_mut()
         {
@@ -469,7 +480,8 @@ impl<S> NodeMachine<S> {
         };
         self.dial_delay.on_reply(now, replies.took());
 
-        // A reply on the current connection passes its test, and fails that of each older one.
+        // A reply on the current connection passes its test. Older connections that are still
+        // untested then count as dead, so their acquires fail.
         let current_works = self.is_managed_current(generation) && replies.broken().is_none();
         if current_works && self.phase.idle_test().is_some() {
             self.resume(now);
@@ -484,11 +496,13 @@ impl<S> NodeMachine<S> {
             Some(cause) if !self.is_unmanaged => self.on_broken(now, generation, cause.clone()),
             None if self.host.keeps(generation) => self.revive_kept(now, generation),
             None if was_stalled => self.revive_stalled(now, generation),
+            // The connection keeps its role. If it is retired, this may have been its last reply.
             _ => self.close_finished(),
         }
 
         self.update_evidence(now, batch, replies.take_checked());
 
+        // These replies may have made room for pending releases that did not fit before.
         if self.releases.lacks_room() && self.unanswered() < ROOM_FOR_ACQUIRES {
             self.send_pending_releases(now);
         }
@@ -627,6 +641,7 @@ impl<S> NodeMachine<S> {
         // The steps after this one add their own timeouts.
         self.recompute_timeout(now);
 
+        // A planned dial starts if it is due, and otherwise sets its timeout again.
         if let Some(at) = self.dialer.planned_at() {
             self.dial_at(now, at);
         } else if self.dialer.is_idle() && self.phase.is_down() {
@@ -642,6 +657,7 @@ impl<S> NodeMachine<S> {
     /// Nearly all requests are answered long before their timeout, so they are not kept sorted.
     fn recompute_timeout(&mut self, now: Instant) {
         let written = self.connections.entries().filter_map(|it| it.timeout).min();
+        // A dial needs a timeout only if it is not late yet, and requests fail when it is.
         let dial = match self.dialer.late_at() {
             Some(late_at) if now < late_at && self.phase.depends_on_dial() => Some(late_at),
             _ => None,
@@ -786,15 +802,19 @@ impl<S> NodeMachine<S> {
 
     /// Notes an attempt of the dial that has `begun` then. Returns whether it may open a fallback.
     pub(crate) fn on_attempt(&mut self, now: Instant, begun: Instant) -> bool {
+        // If the host name has moved, the old connection is used only for a limited time while the
+        // dial to the new address hangs.
         if now.saturating_since(begun) >= MOVE_TIMEOUT && !self.has_new_dial() {
             self.leave_if_moved(now);
         }
 
+        // A fallback grants no leases, so it must not replace a connection that works.
         if self.has_working_connection() {
             return false;
         }
 
-        // If a fallback would refuse all waiting requests, a slow answer of DNS serves them better.
+        // A fallback takes only requests that need our token on the server, such as renewals. If it
+        // would refuse all waiting requests, a slow answer of DNS serves them better.
         let waiting = self.waiting.entries();
         waiting.is_empty() || waiting.iter().any(|entry| needs_token(&entry.request))
     }
@@ -811,7 +831,8 @@ impl<S> NodeMachine<S> {
         // If DNS has failed, the new connection is a fallback.
         if let Some(cause) = &resolved.failure {
             if self.has_working_connection() {
-                // A test has passed since the attempt began. The next dial waits for DNS.
+                // The current connection has replied since the attempt began, and is better than a
+                // fallback. So the new one is dropped, and another dial waits for DNS.
                 self.dial_at(now, now);
                 return None;
             }
@@ -855,6 +876,7 @@ impl<S> NodeMachine<S> {
                 test.on_dial_failed(cause);
                 self.out.wake_at(test.ends_at());
             }
+            // There is no connection, or the idle one has not replied in time.
             _ => self.go_down(now, self.host.explain(cause), Duration::ZERO),
         }
     }
@@ -941,7 +963,8 @@ impl<S> NodeMachine<S> {
 
     /// Makes a new connection the current one, and returns its generation.
     fn replace_connection(&mut self, now: Instant, resolved: Resolved) -> u64 {
-        // Beside a fallback, the old connection is kept if all that it lacks is a reply.
+        // If the new connection is a fallback, the old one is kept, provided that it is only late
+        // with a reply. One whose server refuses writes is not worth going back to.
         let late = if self.backoff.refuses_writes() {
             None
         } else {
@@ -1044,6 +1067,7 @@ impl<S> NodeMachine<S> {
     fn on_broken(&mut self, now: Instant, generation: u64, cause: Cause) {
         let was_stalled = self.connections.stalled() == Some(generation);
         let Some(retired) = self.connections.take_retired(generation) else {
+            // It is not retired, so it is the current connection.
             self.disconnect(now, Reason::Broken(cause));
             return;
         };
@@ -1244,8 +1268,10 @@ impl<S> NodeMachine<S> {
             return;
         }
 
+        // A release that is being repeated becomes pending here, and does not wait with the others.
         if let Some(repeat) = &mut entry.repeat {
-            // `repeat_release` counts a failure, but this release has only moved.
+            // `repeat_release` adds a failure, which lengthens the pause. This release has only
+            // moved, so one is subtracted first.
             repeat.failures = repeat.failures.saturating_sub(1);
 
             let is_urgent = true;
@@ -1288,6 +1314,7 @@ impl<S> NodeMachine<S> {
         ShardHealth {
             doubts_map: check.doubts_map,
             is_waiting,
+            // The caller fills this in, from `watch_releases`.
             is_watching: false,
             has_requests: self.unanswered() > 0 || self.has_pending_releases(),
         }
@@ -1329,6 +1356,7 @@ impl<S> NodeMachine<S> {
         let Some(release) = self.releases.last_recent(now) else {
             return false;
         };
+        // After a probe has got `MOVED`, the cluster is asked for its map, so probes can stop.
         if !shard.watches(release) {
             return false;
         }
@@ -1359,7 +1387,8 @@ impl<S> NodeMachine<S> {
         };
         let change = sentinels.failover.on_view(now, view);
 
-        // The primary is about as far away as its sentinels.
+        // The primary is about as far away as its sentinels. So a dial to it may take twice as long
+        // as one to them before it is late.
         self.dialer.raise_timeout(view.open_time.saturating_mul(2));
 
         if change != ViewChange::None && !self.is_closed() {
@@ -1374,6 +1403,7 @@ impl<S> NodeMachine<S> {
             self.health.tracker().set_primary(primary.name());
         }
 
+        // An idle node has no connection to leave, and reads the verdict at its first request.
         if let ViewChange::Failover { has_moved } = change {
             self.out.push(Output::Failover { has_moved });
             if self.phase != Phase::Idle {
@@ -1385,6 +1415,7 @@ impl<S> NodeMachine<S> {
         let needs_dial = match self.phase {
             Phase::Connecting | Phase::Failover => *verdict != Verdict::Failover,
             Phase::Down(_) => matches!(verdict, Verdict::Primary(_)),
+            // The node has a connection that the verdict leaves in use, or needs none.
             _ => false,
         };
         if needs_dial {

@@ -109,8 +109,10 @@ impl<S> ShardState<S> {
     /// Keeps a request until the router takes it to another primary.
     pub(crate) fn add_leaving(&mut self, answer: Answer<S>, route: Reroute, out: &mut Outbox<S>) {
         let mut entry = answer.retry_elsewhere();
+        // The connection has replied, so it does not matter any more that it was idle before.
         entry.written_untested = false;
 
+        // `redirects` counts those in a row. Too many lead to a pause, which begins a new count.
         let redirect = match route {
             Reroute::Follow(redirect) => {
                 entry.redirects += 1;
@@ -187,6 +189,7 @@ impl<S> ShardState<S> {
             reads: 0,
         });
         let is_too_long = now.saturating_since(silence.since) >= MAX_SILENCE;
+        // A silent primary that is still in the map may have a successor that the map lacks.
         if !is_replaced {
             check.doubts_map |= is_too_long;
             return check;

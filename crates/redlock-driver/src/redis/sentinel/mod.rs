@@ -5,6 +5,10 @@
 //!
 //! The `redis` crate has a sentinel client too. But it believes the first sentinel that replies,
 //! does not listen to events, and opens connections itself, on the runtime that it detects.
+//!
+//! A *group* follows the sentinels for all nodes on one runtime, which are its *members*. Its
+//! *view* is what all sentinels say together, and the *verdict* in it names the primary or says why
+//! there is none.
 
 mod group;
 mod queries;
@@ -208,7 +212,8 @@ impl Sentinels {
             Err(cause) => cause,
         };
 
-        // The sentinel with the highest epoch may name a server that is gone.
+        // The verdict follows the sentinel with the latest configuration, which may name a server
+        // that is gone. If most sentinels name another, that one is tried.
         let of_majority = member
             .group()
             .read(|machine| machine.majority_against(&primary).cloned());
@@ -268,8 +273,11 @@ impl Sentinels {
 
         // Find out whether the user may send `WAIT`. The caller reports a primary that cannot be
         // reached.
-        let connect = |attempt| async move { self.connect(runtime, &attempt, None).await };
+        let pushes = None;
+        let connect = |attempt| async move { self.connect(runtime, &attempt, pushes).await };
+        // A limit of zero leaves the dial its default timeout.
         if let Ok(primary) = within(runtime, Duration::ZERO, &Progress::default(), connect).await {
+            // A wait for no replica returns at once.
             let reply = primary.call(cmd("WAIT").arg(0).arg(1).to_owned()).await;
             let refusal = checked(reply, &self.0.primary).err().filter(is_refusal);
             member.on_wait_refused(runtime.now(), refusal);
@@ -327,6 +335,7 @@ impl Sentinels {
 /// way.
 async fn fresh_view(runtime: &impl Runtime, member: &Member, deadline: Instant) -> View {
     let now = runtime.now();
+    // This asks each sentinel whose last report is too old to rule out a failover at `now`.
     member.cover(now, now);
 
     let is_final = |view: &View| match view.verdict {

@@ -1,4 +1,7 @@
 //! The connection to one sentinel: the login, the queries, and the events of a failover.
+//!
+//! A *report* is what a sentinel says about the primary. The *leader* is the sentinel that carries
+//! out a failover, and the *epoch* grows with each failover.
 
 use std::time::Duration;
 
@@ -176,7 +179,9 @@ impl Sentinels {
         let state: InstanceFields = state.map_err(|cause| self.explain_failed_report(cause))?;
         let stage = state.failover_stage();
 
-        // Until the end of its failover, the leader has the new epoch beside the old address.
+        // From the promotion to the end of its failover, the leader's `SENTINEL MASTER` has the new
+        // epoch beside the old address. Then, or without an address, another command gives the
+        // right one.
         let (host, port) = match state.address() {
             Some(address) if stage != FailoverStage::Promoted => address,
             _ => {
@@ -249,7 +254,8 @@ impl Sentinels {
 
         let unannounced = primary.count("num-slaves").saturating_sub(list.len());
         if unannounced > 0 {
-            // If the user may not send this command, all of them must confirm.
+            // Only the cached `INFO` shows which of these cannot be promoted. If the user may not
+            // ask for it, the cache is empty, and writes wait for all of them to confirm.
             let reply = sentinel.query(&["INFO-CACHE", &self.0.service]).await;
             let (_service, cache): (String, Vec<CachedInfo>) = reply.unwrap_or_default();
 

@@ -88,7 +88,10 @@ impl InstanceFields {
         }
     }
 
+    /// Returns the state of this replica's link to the server that it follows.
     fn link(&self, primary: &Self) -> Link {
+        // If the sentinel had known the replica in this role for less than one interval when it got
+        // the last `INFO`, that was the first. After a failover, it may still name the old primary.
         let info_age = self.duration("info-refresh");
         let known_at_info = self.duration("role-reported-time").saturating_sub(info_age);
         let is_first_info = known_at_info < INFO_INTERVAL;
@@ -103,8 +106,10 @@ impl InstanceFields {
             };
         }
 
+        // A sentinel promotes no replica whose link has been down for longer than this.
         let max_down_time =
             primary.duration("s-down-time") + 10 * primary.duration("down-after-milliseconds");
+        // A replica reports a negative time until its first sync.
         let has_never_had_link = self.text("master-link-down-time").starts_with('-');
 
         if self.duration("master-link-down-time") > max_down_time {
@@ -147,8 +152,8 @@ pub(super) fn announced_replicas(
     primary: &InstanceFields,
     list: &[InstanceFields],
 ) -> Vec<ListedReplica> {
-    // Until the end of its failover, the leader has the old primary and the new one in each
-    // other's place.
+    // Until the end of its failover, the leading sentinel still reports the old primary as the
+    // primary, and lists the new one as a replica. The two are swapped here.
     let is_promoted = primary.failover_stage() == FailoverStage::Promoted;
     let mut actual_primary = primary;
     let mut instances = Vec::new();
@@ -166,8 +171,8 @@ pub(super) fn announced_replicas(
         let (host, port) = instance.address().unwrap_or_default();
         let run_id = instance.run_id();
 
-        // `redis-cli --rdb` leaves an entry with the port 0. A server that was listed by two names
-        // stays listed by one of them when it is promoted.
+        // Two kinds of entries are no replicas. `redis-cli --rdb` leaves one with the port 0. And a
+        // server that was listed by two names stays listed by one when it has become the primary.
         let is_primary = run_id.is_some() && run_id == actual_primary.run_id();
         if port == 0 || is_primary {
             continue;

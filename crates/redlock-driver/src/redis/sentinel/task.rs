@@ -1,4 +1,8 @@
 //! The task of a group: keeps a connection to each sentinel, and passes its reports to the machine.
+//!
+//! A *group* is the nodes on one runtime that share these connections. Its machine has the *roster*
+//! of the sentinels to follow, each with a *key*. Calls to the primary wait for the reports of all
+//! sentinels that are not reported as failed.
 
 use std::future::{pending, poll_fn};
 use std::pin::pin;
@@ -132,8 +136,8 @@ impl<R: Connect> Follower<'_, R> {
     async fn run(self, peer: Option<Peer>) {
         let runtime = self.runtime;
 
-        // An address of the URL may be about to lead to the same sentinel. If that is silent, both
-        // fail together.
+        // While an address of the URL is being dialled, it may lead to this very sentinel. If that
+        // is silent, calls must not wait for it twice, so this attempt counts as slow sooner.
         let may_be_duplicate = peer.is_some() && self.group.read(|it| it.roster().is_asking_url());
         let expected = if may_be_duplicate {
             ExpectedOpen::AtOnce
@@ -170,6 +174,7 @@ impl<R: Connect> Follower<'_, R> {
                 "sentinel query failed"
             );
 
+            // A pause of this process is no failure of the sentinel.
             if !was_open && self.was_paused_while_dialling(began) {
                 continue;
             }
@@ -182,8 +187,8 @@ impl<R: Connect> Follower<'_, R> {
                 failures.saturating_add(1)
             };
 
-            // One connection that breaks says nothing of its sentinel, so calls wait for the next
-            // one.
+            // A failed dial is reported at once. One connection that breaks says nothing of its
+            // sentinel, so that is reported only the second time in a row.
             if !was_open || failures > 1 {
                 self.report_failure(cause);
                 let random = random_seed(runtime).unwrap_or(u64::MAX);
@@ -231,6 +236,7 @@ impl<R: Connect> Follower<'_, R> {
     async fn reopen_when_old(&self, server: &Server) -> Opened<R> {
         loop {
             let random = random_seed(self.runtime).unwrap_or_default();
+            // With the highest count of failures, the pause is random up to its limit.
             let jitter = backoff::pause(u32::MAX, backoff::BACKGROUND, random);
             timeout::sleep(self.runtime, MAX_CONNECTION_AGE.saturating_sub(jitter)).await;
 
@@ -347,7 +353,8 @@ impl<R: Connect> Follower<'_, R> {
         let pushes = &self.pushes();
 
         let attempt = |attempt: Attempt| async move {
-            let attempt = attempt.with_fallback(true);
+            let may_use_last_addresses = true;
+            let attempt = attempt.with_fallback(may_use_last_addresses);
             let (opened, first) = sentinels.open(runtime, server, &attempt, pushes).await?;
 
             // If DNS fails, the last address of the name is dialled. That may belong to a sentinel

@@ -56,13 +56,14 @@ pub(super) async fn dial<R: Connect>(
         // The machine says whether the last addresses may be used if DNS fails.
         let may_fall_back = shared.input(|machine, now| machine.on_attempt(now, begun));
         let attempt = attempt.with_fallback(may_fall_back);
+        let pushes = None;
         let connection = match named {
             Some((sentinels, primary)) => {
                 sentinels
-                    .connect_to(runtime, primary, &attempt, None)
+                    .connect_to(runtime, primary, &attempt, pushes)
                     .await?
             }
-            None => endpoint.connect(runtime, &attempt, None).await?,
+            None => endpoint.connect(runtime, &attempt, pushes).await?,
         };
 
         if replicas > 0 {
@@ -94,6 +95,7 @@ async fn named_primary<R: Connect>(
     match verdict {
         Some(Verdict::Primary(primary)) => return Ok(primary),
         Some(Verdict::Undecided) => timeout::sleep(&shared.runtime, limit).await,
+        // No sentinel replies, or a failover is under way: there is no primary to dial.
         _ => {}
     }
 
@@ -131,6 +133,7 @@ fn client_id_cause(error: &RedisError) -> Cause {
             let detail = format!("CLIENT ID, which replicas needs: {text}");
             cause.restated(cause.kind(), detail)
         }
+        // Redis itself knows the command, so any other error points to a proxy.
         Some(_) => proxy_cause(text),
     }
 }

@@ -32,13 +32,9 @@ impl<R: Connect> ManagedConnection<R> {
         name: Arc<str>,
         options: ManagedOptions,
     ) -> Arc<Self> {
-        Arc::new(Self(Arc::new(Shared::new(
-            runtime,
-            endpoint.into(),
-            name,
-            options,
-            None,
-        ))))
+        let shard_link = None;
+        let shared = Shared::new(runtime, endpoint.into(), name, options, shard_link);
+        Arc::new(Self(Arc::new(shared)))
     }
 
     pub(crate) fn health(&self) -> &HealthTracker {
@@ -64,7 +60,8 @@ impl<R: Connect> ManagedConnection<R> {
 
         let id = state.machine.send(now, request, sink, options);
 
-        // The caller writes if it can, which saves a switch to the node's task.
+        // The caller writes if it can, which saves a switch to the node's task. If it is about to
+        // send more, it leaves this request for the same batch.
         while !options.more_follows && state.machine.should_write_now() {
             state = self.0.write(state, now);
         }
@@ -99,6 +96,7 @@ impl<R: Connect> ManagedConnection<R> {
             let dropped = OnDrop::new(|| note_steps(false));
 
             let connect = |attempt| async move { endpoint.connect(runtime, &attempt, None).await };
+            // A limit of zero leaves the dial its default timeout.
             let connected = within(runtime, Duration::ZERO, &progress, connect).await;
             dropped.disarm();
 

@@ -3,6 +3,9 @@
 //!
 //! A *call* is the future of one batch of commands, and a *dial* that of a new connection. The
 //! connections of a node are numbered by their *generation*.
+//!
+//! With sentinels, the node is a *member* of the *group* that asks them. The group's *view* has the
+//! *verdict* on which server is the primary, and a *term* that changes with each failover.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -29,6 +32,8 @@ use crate::redis::socket::Connect;
 use crate::runtime::{fork, random_seed};
 
 /// Starts the task. If there is no runtime here, the state has no task afterwards.
+///
+/// The lock is released while the task is spawned, and is returned locked again.
 pub(super) fn start<'a, R: Connect>(
     shared: &'a Arc<Shared<R>>,
     mut state: Locked<'a, R>,
@@ -104,8 +109,8 @@ impl<R: Connect> Future for NodeTask<R> {
             return Poll::Ready(());
         }
 
-        // Other tasks run before a batch is written: they may have more to send. While replies are
-        // left, the callers that were woken have run already.
+        // The task yields once before it writes, so that other tasks can add to the batch. While
+        // replies are left, it yields between them anyway, and so writes at once.
         if state.machine.can_write() {
             let have_others_run = this.has_yielded || !this.replies.is_empty();
             if have_others_run {
@@ -143,6 +148,7 @@ impl<R: Connect> NodeTask<R> {
 
             let now = self.shared.runtime.now();
             if let Some((batch, values)) = ended {
+                // `at_once` is for a call that ends in the poll that writes it. This one did not.
                 let result = CallResult {
                     values,
                     at_once: false,
@@ -157,6 +163,7 @@ impl<R: Connect> NodeTask<R> {
             {
                 budget.on_reply(deliver(now, reply));
             }
+            // Replies are left only if the budget is spent. The next poll delivers them.
             if !self.replies.is_empty() {
                 return;
             }
@@ -199,8 +206,9 @@ impl<R: Connect> NodeTask<R> {
                 task.set_timer(None);
             }
 
-            // A timer that is too early stays: most timeouts are moved on before they are due. A
-            // new timer is polled by the next round.
+            // The timer is replaced only if it would fire too late. One that is too early stays,
+            // because most timeouts are moved on before they are due. The next round polls a new
+            // one.
             let Some(next) = next.filter(|next| task.would_wake_after(*next)) else {
                 return state;
             };
@@ -281,6 +289,7 @@ impl<R: Connect> NodeTask<R> {
         });
         let now = shared.runtime.now();
         let mut state = shared.lock();
+        // The machine has asked for another dial meanwhile: this one may lead to a former primary.
         if state.machine.has_new_dial() {
             return;
         }
@@ -291,8 +300,9 @@ impl<R: Connect> NodeTask<R> {
             return;
         };
         task.add_connection(generation, Arc::clone(&open));
-        // These dials have had a reply, to `ROLE` or `CLUSTER SLOTS`. Others may succeed at a
-        // server that is frozen.
+        // These dials have had a reply, to `ROLE` or `CLUSTER SLOTS`, so the node counts as
+        // connected. Others may succeed at a frozen server, so there only the first reply shows
+        // that.
         if matches!(
             shared.endpoint,
             Endpoint::Sentinel(_) | Endpoint::Cluster(_, None)
@@ -533,9 +543,9 @@ impl<R: Connect> SentinelLink<R> {
         let Some(member) = &self.member else { return };
         let view = member.view(self.shared.runtime.now());
 
-        // Without a view, the group has run on a runtime that has stopped, and that `Runtime::here`
-        // cannot tell from this one. The terms of the next group cannot be compared with the
-        // earlier ones, so the node leaves its connections.
+        // Without a view, the runtime of the group has stopped, and the next poll joins a new
+        // group. A failover in between would go unnoticed. So the machine gets a term that no group
+        // has, takes that for a failover, and leaves its connections.
         if view.is_none() {
             self.member = None;
         }

@@ -150,6 +150,8 @@ impl<R: Connect> Shared<R> {
 
     /// Writes the next batch on this thread. The first poll of a call gives the commands their
     /// place in the order of the connection.
+    ///
+    /// The lock is released during the write, and is returned locked again.
     pub(super) fn write<'a>(&'a self, mut state: Locked<'a, R>, now: Instant) -> Locked<'a, R> {
         let Some(Batch { id, commands }) = state.machine.poll_write(now) else {
             return state;
@@ -160,6 +162,8 @@ impl<R: Connect> Shared<R> {
         let Some(open) = task.connection(id.generation) else {
             return state;
         };
+        // If the task runs before it has this call, it may use up the wake-up for the replies.
+        // `add_call` sees that from this count, and has it woken again.
         let polls_before = task.polls();
         drop(state);
 
@@ -169,6 +173,7 @@ impl<R: Connect> Shared<R> {
         drop(open);
 
         let mut state = self.lock();
+        // No replies are awaited if the machine has closed the connection meanwhile.
         let awaits_replies = state.machine.on_written(id);
         match polled {
             Poll::Ready(values) => {

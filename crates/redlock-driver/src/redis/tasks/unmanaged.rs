@@ -58,7 +58,8 @@ impl<C: Connection> UnmanagedConnection<C> {
                 machine.poll_write(now)
             });
 
-            // The reply may be that of a repetition, while this call still hangs.
+            // The reply always comes through the channel. It may come while this call still hangs,
+            // if the machine has sent a release a second time.
             match select(pin!(this.execute(batch)), reply).await {
                 Either::Left(((), reply)) => reply.await.unwrap_or(Err(CLOSED)),
                 Either::Right((reply, _)) => reply.unwrap_or(Err(CLOSED)),
@@ -121,7 +122,8 @@ impl<C: Connection> UnmanagedConnection<C> {
         let before = machine.next_timeout();
         let output = input(&mut machine, now);
 
-        // A timeout that is long overdue has lost its task to a runtime that stopped.
+        // A timeout needs a task if it is new. So does one that is long overdue: it has lost its
+        // task to a runtime that stopped.
         let needs_task = |next: &Instant| {
             before != Some(*next) || now.saturating_since(*next) > TIMER_CHECK_INTERVAL
         };

@@ -157,6 +157,7 @@ impl<R: Connect> TrackingConnection<R> {
             PushKind::Disconnection => {
                 self.on_disconnect(generation, &Cause::new(CauseKind::Disconnected));
             }
+            // This connection subscribes to nothing, so no other message concerns it.
             _ => {}
         }
     }

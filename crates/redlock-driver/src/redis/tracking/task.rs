@@ -1,4 +1,7 @@
 //! The task that opens a tracking connection, and closes it when no key is watched.
+//!
+//! A *generation* numbers an attempt to connect and its connection. `change` runs a closure under
+//! the lock, and enters the phase that it returns. With `None`, the phase stays.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};

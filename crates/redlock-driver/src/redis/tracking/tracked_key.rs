@@ -83,7 +83,8 @@ impl<R: Connect> TrackedKey<R> {
     /// Takes the reply to the `GET`, and enters the next step. Returns the state of the key, or
     /// `None` if it is read again after a pause.
     fn on_read(&mut self, generation: u64, reply: Result<Value, Cause>) -> Option<KeyState> {
-        // A redirect of a later read ends the watch, which makes its caller ask and follow it.
+        // The slot of the key is moving. The first read is repeated after a pause. A later one ends
+        // the watch below, so that its caller tries to acquire, and follows the redirect with that.
         let is_redirect = |cause: &Cause| matches!(cause.code(), Some("ASK" | "MOVED"));
         if !self.has_read && reply.as_ref().is_err_and(is_redirect) {
             let runtime = self.tracking.runtime.clone();
@@ -101,6 +102,7 @@ impl<R: Connect> TrackedKey<R> {
             }
         };
 
+        // A server may report an expiry late unless the key is touched, so `expire` does that.
         let expiry = match (state, self.tracking.connection()) {
             (KeyState::Held(_), Some(connection)) => Some(self.reader(connection).expire().boxed()),
             _ => None,
@@ -228,6 +230,7 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
                         return Poll::Pending;
                     };
                     match ready!(expire.poll_unpin(cx)) {
+                        // The key has no expiry, so only a change can end the wait.
                         Ok(()) => {
                             *expiry = None;
                             self.never_expires = true;

@@ -199,6 +199,7 @@ async fn ask(
 
         let running = host.join_or_start(now, look_up);
         if may_fall_back && host.has_answer() {
+            // If DNS was slow a moment ago, the caller falls back without waiting for it again.
             let is_slow = now < host.slow_until;
             give_up_at = Some(if is_slow { now } else { running.late_at() });
         }
@@ -271,7 +272,8 @@ impl Host {
         };
         self.on_end(&look_up.answer, &answer);
 
-        // Addresses are cached only while DNS is slow.
+        // Addresses are cached only while DNS is slow. After a prompt answer, `slow_until` is
+        // `now`, so the next caller asks again.
         if answer.is_ok() {
             self.cached_until = self.slow_until;
         }

@@ -2,6 +2,9 @@
 //!
 //! A *dial* is all that is done to get one connection. It has one attempt, and further ones beside
 //! it while that hangs.
+//!
+//! An answer of DNS is *partial* if it *omits* IPv4 or IPv6, which the last connection may have
+//! used. A *fallback* connects to addresses from an earlier answer.
 
 mod address_rules;
 mod attempt_rules;

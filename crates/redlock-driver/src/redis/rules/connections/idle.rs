@@ -53,6 +53,8 @@ impl IdleTest {
         connection: &mut Pipeline<S>,
     ) {
         let may_go_untested = match request.role {
+            // Only a plain acquire can begin again with a new token. A repair stores the token of a
+            // held lease. An overridden acquire takes over a lease or raises its fencing counter.
             Role::Acquire => !request.is_repair && request.overridden().is_none(),
             Role::Release => is_urgent,
             Role::Extend | Role::Other => false,

@@ -5,6 +5,9 @@
 //! - The *stalled* one is the retired connection that was in use last, as long as no other has
 //!   taken its place. It is used again if it replies.
 //! - The *kept* one is a retired connection that [`HostTrust`] prefers to the current one.
+//!
+//! A connection that was idle is *untested* until it replies. It is *stale*, and probably dead, if
+//! a newer one replies first. A release is *open* if it must be repeated when its try fails.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -92,12 +95,13 @@ impl<S> ConnectionSet<S> {
 
         let mut candidates = self.retired.iter();
         if *reason == Reason::Replaced {
-            // The last one still works, and is about to reply.
+            // The one that was just retired still works and is about to reply, so it is spared.
             candidates.next_back();
         }
         let mut candidates = candidates.filter(|it| !host.keeps(it.generation()));
 
-        // A connection with an unanswered acquire is needed to send the release behind it.
+        // A stale connection goes first, then one without unanswered acquires: a connection with
+        // such an acquire is needed to send the release behind it.
         let stale = candidates
             .clone()
             .find(|it| it.liveness() == Liveness::Stale);

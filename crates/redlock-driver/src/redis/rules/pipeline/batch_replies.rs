@@ -170,11 +170,13 @@ impl BatchOutcome {
     fn new(result: CallResult, commands: usize) -> Self {
         let error = match result.values {
             Ok(values) if values.len() == commands => return Self::Values(values),
+            // With too few or too many values, replies cannot be matched to commands any more.
             Ok(_) => return Self::Broken(UNEXPECTED),
             Err(error) => error,
         };
 
-        // A connection that fails at the first poll broke while it was idle.
+        // A call that fails at its first poll (`at_once`) has found the connection broken already,
+        // and has written nothing.
         let is_unsent = result.at_once && error.is_connection_dropped();
         let fault = match codec::error_reply(&error) {
             // It is the error of one of the commands. The others may have been executed.

@@ -272,8 +272,10 @@ impl<S> Answer<S> {
 
         match &self.reply {
             Ok(Reply::Int(1)) => true,
+            // The token is gone, perhaps because an earlier try has removed it.
             Ok(Reply::Int(0)) => self.entry.has_doubt(),
             Ok(_) => false,
+            // With this fault the primary has executed it. After any other, it is sent again.
             Err(fault) => fault.cause().kind() == CauseKind::NotReplicated,
         }
     }
@@ -289,7 +291,8 @@ impl<S> Answer<S> {
             return false;
         }
 
-        // The second reply to a delayed release is as good as the first.
+        // Another try does no harm if this one was not sent. Nor does it for a delayed release,
+        // which lets its key expire at a set time, and so has the same result twice.
         let is_unsent = matches!(fault, Fault::NotExecuted(_));
         let is_harmless = is_unsent || self.entry.request.delayed().is_some();
 

@@ -117,7 +117,10 @@ pub(super) fn read<S>(
 ) -> Next {
     // All deletes get the same reply, so only the first learns whether the server has the script.
     if place.index == 0 {
-        capabilities.learn(&SCRIPT, Syntax::Eval, &reply, None);
+        // A success shows that in either syntax. An error does not count against the syntax,
+        // because it may be caused by joining.
+        let rejection = None;
+        capabilities.learn(&SCRIPT, Syntax::Eval, &reply, rejection);
     }
 
     let is_deleted = match reply {
@@ -131,6 +134,7 @@ pub(super) fn read<S>(
             }
             return Next::Again(fault_without_text(error));
         }
+        // The script never gives such a reply, so it has not run as it is written.
         Ok(_) => {
             *may_join = false;
             return Next::Again(UNEXPECTED);
@@ -138,6 +142,8 @@ pub(super) fn read<S>(
         Err(fault) => return Next::Done(Err(fault)),
     };
 
+    // A proxy may have sent the script to a server that does not have this key. If the delete then
+    // finds the key alone, this mark makes the connection stop joining.
     entry.missed_when_joined = !is_deleted;
     if is_deleted {
         Next::Done(Ok(Reply::Int(1)))

@@ -31,8 +31,8 @@ pub(super) fn pack<S>(
             continue;
         }
 
-        // Completions go before claims, because they may put an updated item back. None overtakes
-        // its own claim, whose reply it follows.
+        // Completions (`Role::Release`) are sorted before claims, because they may put an updated
+        // item back for these to take. None overtakes its own claim, which has had its reply.
         let mut calls = Vec::from_iter(neighbours);
         calls.sort_by_key(|entry| entry.request.role != Role::Release);
 
@@ -61,6 +61,7 @@ pub(super) fn pack_alone<S>(
     capabilities: &mut Capabilities,
     out: &mut PackedPipeline,
 ) {
+    // A request that follows an `ASK` of a cluster is accepted only right after `ASKING`.
     if entry.asking {
         out.push([b"ASKING"], 0);
     }

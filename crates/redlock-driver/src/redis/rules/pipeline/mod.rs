@@ -5,6 +5,10 @@
 //! - A *syntax* is one way to write a request. If the server rejects it, the next one is tried.
 //! - A *check* at the end of a batch asks which replicas have the writes of the connection.
 //! - A *retired* connection takes no new requests, and stays open for its missing replies.
+//! - An *entry* is a request with the state of its tries. Its *sink* takes the reply to its caller.
+//!   It is *wanted* while a caller waits for it, or if it is a release that the node repeats.
+//! - An acquire is *overtaken* if the release of its token has had a reply already, or has gone to
+//!   another server.
 
 mod batch;
 mod batch_replies;
@@ -186,7 +190,8 @@ impl<S> Pipeline<S> {
             check.pack(&mut commands);
         }
 
-        // Two requests may be those of a lone caller: a release and its next acquire.
+        // Only three requests show that several callers are active: two may be the release of a
+        // lone caller and its next acquire.
         self.expects_more = entries.len() > 2;
         // Single requests are written by their own callers, which do not wait for each other.
         self.is_writing = self.mode != Mode::Singly;
@@ -280,7 +285,8 @@ impl<S> Pipeline<S> {
         waiting: &VecDeque<Entry<S>>,
     ) -> Option<Answer<S>> {
         while let Some(mut entry) = batch.pop_entry() {
-            // On a user's connection, a release may get its reply before its acquire does.
+            // On a user's connection, a release may get its reply before its acquire does. That
+            // acquire is marked as overtaken, so that it is not sent again.
             if let Some(token) = entry.request.token_of(Role::Release) {
                 self.in_flight.on_released(token, batch.number());
             }
@@ -293,6 +299,7 @@ impl<S> Pipeline<S> {
                 }
             };
 
+            // A write that too few replicas have confirmed becomes a fault.
             if self.replicas > 0 {
                 result = result.and_then(|it| replicas::confirm(&entry, it, batch.unconfirmed()));
             }
@@ -314,7 +321,8 @@ impl<S> Pipeline<S> {
     ) -> Next {
         let reply = batch.take_reply(entry);
 
-        // A joined request that is no script of a queue is a delete.
+        // Only deletes and the scripts of a queue are joined. `take_reply` has split the reply for
+        // the latter, but each delete has to find its own result in that of the whole script.
         if let Some(joined) = entry.place.joined
             && !entry.request.is_script()
         {
@@ -322,29 +330,47 @@ impl<S> Pipeline<S> {
             return joined_deletes::read(entry, joined, reply, &mut self.capabilities, may_join);
         }
 
-        // If a delete finds its key only when it is sent alone, a proxy has sent the joined script
-        // to the server of another key.
+        // This delete missed its key in a joined script, and has found it when sent alone. So a
+        // proxy has sent that script to the server of another key, and joining does not work here.
         if entry.missed_when_joined && reply == Ok(Reply::Int(1)) {
             self.may_join_deletes = false;
         }
 
-        // An acquire is not sent again behind its own release, or its key would have no holder.
-        let has_release = |token| {
+        self.judge_own_reply(entry, reply, batch, waiting)
+    }
+
+    /// Decides whether a request with a reply of its own is sent again. There are two reasons: the
+    /// server has rejected its syntax, or that of a release which should have freed its key.
+    #[inline]
+    fn judge_own_reply(
+        &mut self,
+        entry: &mut Entry<S>,
+        reply: Result<Reply, Fault>,
+        batch: &BatchReplies<S>,
+        waiting: &VecDeque<Entry<S>>,
+    ) -> Next {
+        // Another try must be wanted. And an acquire must not run after its own release, or it
+        // would leave a key without a holder. That release is either still among the requests here,
+        // or has left them and marked the acquire as `overtaken`. The search is slow, so it runs
+        // only if there is a reason for another try.
+        let has_unanswered_release = |token| {
             let written = self.in_flight.entries().chain(batch.entries());
             let mut others = written.chain(&self.unwritten).chain(waiting);
             others.any(|other| other.request.token_of(Role::Release) == Some(token))
         };
         let is_wanted = entry.is_wanted();
         let may_resend = || match entry.request.token_of(Role::Acquire) {
-            Some(token) => is_wanted && !entry.overtaken && !has_release(token),
+            Some(token) => is_wanted && !entry.overtaken && !has_unanswered_release(token),
             None => is_wanted,
         };
 
+        // If the server has rejected the syntax, `on_reply` chooses the next and returns `Again`.
         let Some(syntax) = &mut entry.syntax else {
             return Next::Done(reply);
         };
         let next = syntax.on_reply(&mut self.capabilities, &entry.request, may_resend, reply);
 
+        // A final "taken" may only mean that the release before this request has yet to be resent.
         if let Next::Done(Ok(reply)) = &next
             && self.is_blocked_by_rejected_release(&entry.request, reply)
             && may_resend()
@@ -413,7 +439,9 @@ impl<S> Pipeline<S> {
 
         let mut answers = Vec::with_capacity(batch.entries.len());
         for entry in batch.entries {
-            self.forget(entry.id, None);
+            // An acquire may still be executed, so its token stays among the unanswered ones.
+            let acquired = None;
+            self.forget(entry.id, acquired);
             answers.push(entry.answer(Err(Fault::Unknown(cause.clone()))));
         }
         answers

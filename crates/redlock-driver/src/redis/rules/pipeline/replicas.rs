@@ -64,6 +64,8 @@ pub(super) fn read_wait(value: Value, replicas: u32) -> Option<Cause> {
 
 /// Turns a yes into a fault, unless replicas have confirmed it. Refusals and errors need no
 /// confirmation.
+///
+/// `unconfirmed` is why the `WAIT` of its batch has failed, if it has.
 pub(super) fn confirm<S>(
     entry: &Entry<S>,
     reply: Reply,
@@ -78,8 +80,9 @@ pub(super) fn confirm<S>(
         return Err(Fault::Unknown(cause.clone()));
     }
 
-    // An earlier try of this delayed release may have run on another connection. The script then
-    // replies yes without a write, and `WAIT` covers only the writes of its own connection.
+    // A delayed release shortens the ttl of its key. If an earlier try has done that on another
+    // connection (`has_doubt`), this one replies yes without a write. `WAIT` then proves nothing,
+    // because it covers only the writes of its own connection.
     if request.delayed().is_some() && entry.has_doubt() {
         let detail = "the release may have been executed on another connection";
         let cause = Cause::with_detail(CauseKind::NotReplicated, detail);

@@ -24,6 +24,7 @@ pub(crate) fn reroute<S>(now: Instant, entry: &Entry<S>, error: &ServerError) ->
     }
 
     let time_left = entry.request.deadline.saturating_since(now);
+    // After its deadline only a release is worth sending, because it still frees the key.
     let is_useful = entry.request.role == Role::Release || !time_left.is_zero();
     let may_follow = is_useful && entry.redirects < MAX_REDIRECTS;
 
@@ -36,6 +37,7 @@ pub(crate) fn reroute<S>(now: Instant, entry: &Entry<S>, error: &ServerError) ->
         // After so many redirects, the servers disagree about the slot.
         Some(_) if may_pause => Some(Reroute::Pause),
         None if may_pause && is_slot_moving(error) => Some(Reroute::Pause),
+        // The error is not about a moving slot, or the request may neither follow nor pause.
         _ => None,
     }
 }

@@ -7,6 +7,9 @@
 //! Other requests whose execution is uncertain are not repeated. A second acquire would report our
 //! own key as taken, or store a token that no lease counts on. Of two copies of an extension, one
 //! may arrive after the other's reply, and shorten what a later extension has granted.
+//!
+//! A *repair* is an acquire that stores the token of a held lease at a node that lacks it. A
+//! *retired* connection takes no new requests, and stays open for its missing replies.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
@@ -235,10 +238,13 @@ impl<S> PendingReleases<S> {
             LastTry::Replied => backoff::NEEDED,
             LastTry::NoReply => backoff::BACKGROUND,
         };
+        // `failures` is 0 and 1 for the first two repetitions. Both become 0, which means no pause.
         let pause = jitter.draw_pause(repeat.failures.saturating_sub(1), max_pause);
         let due_at = now.saturating_add(pause);
         repeat.failures = repeat.failures.saturating_add(1);
 
+        // Without a connection, the release is sent when there is one again. Until then, a timeout
+        // serves only to give it up when its key has expired.
         if phase.is_up() {
             out.wake_at(due_at);
         } else {
@@ -342,6 +348,7 @@ impl<S> PendingReleases<S> {
 
         for RecentRelease { request, .. } in recent.take_all() {
             let give_up_at = self.key_expiry(&request);
+            // These releases are only a precaution, so they get a small part of the node's room.
             let has_room = self.pending.len() < ROOM_FOR_ACQUIRES;
             if now >= give_up_at || !has_room {
                 continue;

@@ -6,6 +6,10 @@
 //! `ROLE` at the end of a batch. A periodic *review* repeats the checks that were not enough.
 //!
 //! The times in this file decide when replicas are asked, and not whether a reply counts.
+//!
+//! A *grant* gives a lease or adds an item. All other requests count as *renewals*, which may leave
+//! out more replicas. The *view* is what all sentinels say, and a *generation* numbers a
+//! connection.
 
 mod coverage;
 mod held_reply;
@@ -232,12 +236,15 @@ impl<S> Evidence<S> {
 
     /// Returns for how many replicas the next `WAIT` waits.
     fn replicas_to_await(&self, candidates: &Candidates) -> usize {
+        // The first check waits for the fewest replicas that any write needs.
         let Some(failed) = &self.failed_check else {
             return candidates.needed(RENEWAL);
         };
 
-        // A wait for a replica that is not online would hold up the renewals behind it. And those
-        // that confirm all count, so that one which is left out does not end the wait too early.
+        // The last check was not enough, and has shown which replicas are online. Only these are
+        // awaited, because a wait for another would hold up the renewals behind it. `WAIT` takes a
+        // number and counts any replica. So that number is all that have confirmed, even if they
+        // are left out, plus the needed ones that were behind.
         let needed_behind = failed
             .behind
             .iter()

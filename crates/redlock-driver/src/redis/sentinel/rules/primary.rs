@@ -3,6 +3,10 @@
 //!
 //! The *epoch* is Sentinel's `config-epoch`, which grows with each failover. The *term* is our own
 //! count of failovers. A sentinel is *pending* until its first report or failure.
+//!
+//! The *verdict* names the primary, or says why there is none. The *roster* lists the sentinels. A
+//! primary is *unusable* since a dial to it has failed. A report *covers* a reply of the primary if
+//! it is recent enough to show that its sentinel has promoted no replica before that reply.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -145,6 +149,7 @@ impl SentinelMachine {
             self.decide_at = Some(now.saturating_add(FIRST_REPORTS_TIMEOUT));
         }
 
+        // The sentinel is back or has listed its peers, so there may be further sentinels to ask.
         if effect.affects_roster {
             self.roster.update(effect.former.as_ref());
             self.cover_waiting_replies(now);
@@ -165,7 +170,9 @@ impl SentinelMachine {
         if has_forgotten_primary {
             self.roster.forget_failed();
         }
-        self.roster.update(None);
+        // Only a reply can show that the address has led to another sentinel before.
+        let former = None;
+        self.roster.update(former);
     }
 
     /// Notes whether a connection to this primary was opened.
@@ -259,7 +266,8 @@ impl SentinelMachine {
 
         if let Some(in_use) = &mut self.in_use {
             if in_use.primary == *primary {
-                // The epoch goes down if the sentinels are set up again. Only a new term raises it.
+                // A lower epoch is taken over: the sentinels were set up again. A higher one is
+                // left to `compare_epochs`, which begins a new term if it shows a missed failover.
                 in_use.epoch = in_use.epoch.min(epoch);
                 return;
             }
@@ -423,6 +431,8 @@ impl SentinelMachine {
             return Verdict::NoSentinel;
         };
 
+        // If the primary cannot be reached and other sentinels name another, they first get time to
+        // agree. After that, the majority wins over the highest epoch.
         let unusable_since = latest.unusable_since();
         let is_newly_unusable = unusable_since.is_some_and(|since| is_recent(now, since));
         if is_newly_unusable && self.is_disputed(primary) {

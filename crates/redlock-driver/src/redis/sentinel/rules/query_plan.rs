@@ -1,5 +1,8 @@
 //! Decides how often a sentinel is asked without calls, and which lists a query asks for. Does no
 //! I/O.
+//!
+//! If a sentinel is late or missing, the replicas confirm each write in its place. A replica that
+//! the sentinels list as unfit for promotion is *left out*: writes do not wait for it.
 
 use std::time::Duration;
 
@@ -69,8 +72,9 @@ pub(super) fn needs_replicas(now: Instant, sentinel: &Sentinel, demand: ListDema
 
     let may_leave_out = demand.leaves_out_replica || !replicas.iter().all(is_healthy);
     let max_age = match (demand.are_all_prompt, may_leave_out) {
-        // A list leaves out a replica only for as long as a report covers replies.
+        // Replicas must confirm, and only a list from the time of a write can leave one out of it.
         (false, true) => Duration::ZERO,
+        // One more failure would lead to the case above.
         (false, false) | (true, true) => QUERY_INTERVAL,
         // No reply needs the list. It is kept recent for the case that all sentinels fail.
         (true, false) => IDLE_LIST_INTERVAL,

@@ -122,7 +122,8 @@ impl ReplicaRule {
         let is_unseen =
             |it: &CandidateReplica| it.names.iter().all(|name| self.unseen.contains(name));
 
-        // Without enough sentinels and without any replica, nothing would show a partition.
+        // If no replica had to confirm, a primary that is cut off would go on granting leases. So
+        // unseen replicas stay out only beside one that must confirm all writes.
         let has_other_replica = candidates
             .iter()
             .any(|it| it.renewals == LeftOut::No && !is_unseen(it));
@@ -131,7 +132,9 @@ impl ReplicaRule {
         }
 
         for candidate in candidates.iter_mut().filter(|it| is_unseen(it)) {
-            // Sentinels that are slow must not cost a held lease, if dead ones do not.
+            // For renewals this also replaces `Until`, which needs ever new reports: a slow
+            // sentinel would then cost a held lease, although a dead one does not. Grants keep an
+            // `Until`, and wait for those reports.
             candidate.renewals = LeftOut::UntilSeen;
 
             if candidate.grants == LeftOut::No {
@@ -143,6 +146,9 @@ impl ReplicaRule {
 
 impl Reports<'_> {
     /// Applies steps 3 to 5 of the rule.
+    ///
+    /// Returns whether the votes on one replica leave it out, and until when they are recent
+    /// enough.
     fn count(&self, votes: &[Vote]) -> LeftOut {
         let mut ruled_out_at: Vec<Instant> = votes
             .iter()
@@ -154,7 +160,8 @@ impl Reports<'_> {
         let is_unanimous = self.has_each_list && ruled_out_at.len() == votes.len();
 
         // A sentinel that starts in a zone that is cut off gets the replicas from the primary, and
-        // meets neither them nor its peers.
+        // meets neither them nor its peers. It rules out replicas that may be healthy, so the lower
+        // number of step 4 does not apply.
         let may_have_started_cut_off =
             self.electorate.is_below_quorum() && votes.iter().all(|vote| vote.has_never_reached);
 
@@ -166,7 +173,9 @@ impl Reports<'_> {
 
         // The result is as old as the oldest of the reports that it needs.
         let asked_at = match ruled_out_at.get(needed - 1) {
+            // Steps 3 and 4: enough sentinels rule it out. The times are sorted, latest first.
             Some(asked_at) => Some(*asked_at),
+            // Step 5: they are too few, but one of them is enough with the peers that it hears.
             None if is_unanimous => votes
                 .iter()
                 .filter(|vote| vote.opinion == Opinion::RuledOut)
@@ -189,6 +198,7 @@ impl Reports<'_> {
                 .replicas
                 .iter()
                 .filter(|replica| names.contains(&replica.name));
+            // If it lists the replica by several names, the entry nearest to a promotion counts.
             let weakest = entries
                 .clone()
                 .map(|replica| replica.opinion(kind, |address| self.is_other_server(address)))

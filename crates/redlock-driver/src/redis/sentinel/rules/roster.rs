@@ -118,6 +118,7 @@ impl Roster {
             self.add_if_new(peer, former);
         }
 
+        // The lists also give a sentinel its id, and fail a pending one that they report as down.
         let names: Vec<_> = listed.iter().map(|peer| (peer.name(), peer)).collect();
         for sentinel in &mut self.sentinels {
             if let Some((_, peer)) = names.iter().find(|(name, _)| name == sentinel.name()) {
@@ -187,13 +188,15 @@ impl Roster {
     /// Drops the replica lists of the sentinels that have failed, if the others list none of these
     /// sentinels. Replicas that were removed with them would otherwise have to confirm for ever.
     pub(super) fn forget_removed(&mut self) {
+        // If as many sentinels reply as the longest list has, the failed ones are in no list.
         let has_old_list = |it: &Sentinel| !it.replies() && it.replicas().is_some();
         if !self.iter().any(has_old_list) || self.replying() < self.known() {
             return;
         }
 
-        // A sentinel that is started in a zone that is cut off lists no others either. It has not
-        // been reset, and falls short of its quorum.
+        // Short lists prove a removal only after `SENTINEL RESET`, or if a quorum replies. A
+        // sentinel that is started in a zone that is cut off has a short list too, but meets
+        // neither condition.
         let was_reset = self.count(Sentinel::was_reset) > 0;
         if !was_reset && self.replying() < self.quorum() {
             return;
@@ -378,6 +381,8 @@ impl Roster {
             electorate.shortest_list = *second_shortest;
         }
 
+        // A dead replica is left out of writes only if `blocking` sentinels say so. After one more
+        // failure, fewer than that would be alive.
         has_stale_entries && alive <= electorate.blocking()
     }
 
@@ -440,7 +445,8 @@ impl Roster {
         };
 
         // An address of the URL without an id may lead to a sentinel that is also followed at the
-        // address that it announces. So the two sets cannot be added.
+        // address that it announces. Adding the two sets could count it twice, so the larger is
+        // used.
         let with_id = distinct_among(|it| it.id().is_some());
         let in_url = distinct_among(Sentinel::is_in_url);
         cmp::max_by_key(in_url, with_id, Vec::len)

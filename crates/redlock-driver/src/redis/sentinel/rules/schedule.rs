@@ -39,7 +39,9 @@ impl Schedule {
             return;
         }
 
-        // Calls in flight share their queries. A reply that has been read is holding up its caller.
+        // For a reply that has yet to come, the query keeps an interval from the last one, so that
+        // calls share it. A reply that has been read is holding up its caller, so it is due at
+        // once.
         let is_in_flight = reply_at > now;
         let allowed_from = match self.asked_at {
             Some(asked_at) if is_in_flight => asked_at.saturating_add(BUSY_QUERY_INTERVAL),

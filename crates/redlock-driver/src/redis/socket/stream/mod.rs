@@ -116,7 +116,8 @@ enum ReadUntil {
 impl SharedStream {
     /// Writes a request and returns its number. After an error, nothing was written.
     fn request(&self, commands: &PackedPipeline, cx: &mut Context<'_>) -> RedisResult<u64> {
-        // Nothing is read while the connection is idle. If it has closed, fail before writing.
+        // Nothing is read while the connection is idle, so it may have closed unnoticed. This read
+        // finds that out, and `add` then fails before anything is written.
         let mut own_read = None;
         if !lock(&self.requests).has_unanswered() {
             own_read = Some(self.read(cx, ReadUntil::Pending));
@@ -284,6 +285,7 @@ impl Future for StreamCall {
             CallStep::Done => return Poll::Pending,
         };
 
+        // This adds no bytes, and writes those that the sink has not accepted before.
         if stream.write_blocked.load(Ordering::Relaxed) {
             stream.write(lock(&stream.writing), &[], cx);
         }

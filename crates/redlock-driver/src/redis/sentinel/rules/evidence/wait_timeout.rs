@@ -21,14 +21,16 @@ pub(super) fn wait_timeout<'a, S: 'a>(
     let last_deadline = wanted
         .map(|entry| entry.request.deadline)
         .fold(first.request.deadline, Instant::max);
+    // The `WAIT` is of use until the last deadline. But it delays the replies of its batch, and
+    // after the `reply_timeout` of the oldest request the connection would count as stalled.
     let time_left = last_deadline.saturating_since(now).min(first.reply_timeout);
 
     // The reply must come while the caller waits, or its error cannot name the replica.
     let available = time_left.saturating_sub(SERVER_TIMER_INTERVAL + reply_time);
     let for_distant_replica = available.min(DISTANT_ROUND_TRIP);
 
-    // A replica that is gone blocks the connection for the whole timeout, so a long call gives the
-    // `WAIT` only a third of its time.
+    // A call with a long timeout can wait longer than that. It gives only a third of its time,
+    // because a replica that is gone blocks the connection for the whole `WAIT`.
     let share_of_call = first.reply_timeout / 3;
 
     let timeout = for_distant_replica.max(share_of_call);

@@ -104,6 +104,7 @@ impl Candidates {
                 continue;
             }
 
+            // It may have confirmed under an unlisted address. Each stands for one replica only.
             if let Some(index) = unlisted.iter().position(|it| candidate.may_be_at(it)) {
                 unlisted.swap_remove(index);
             } else {

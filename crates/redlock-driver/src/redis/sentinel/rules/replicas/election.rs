@@ -48,6 +48,8 @@ impl Electorate {
             return self.majority();
         }
 
+        // A leader needs both a majority and its `quorum`. Each number here leaves the rest one
+        // vote short of one of these, so the lower is enough.
         let against_majority = self.shortest_list.div_ceil(2);
         let against_quorum = self.longest_list.saturating_sub(self.min_quorum) + 1;
         against_majority

@@ -1,4 +1,8 @@
 //! Decides whether one sentinel rules out one replica.
+//!
+//! While a sentinel cannot be asked, a write waits until each replica that could be promoted has
+//! confirmed it. A sentinel *rules out* a replica that it would not promote, or that is out of
+//! sync. If enough sentinels do so, writes do not wait for that replica.
 
 use std::sync::Arc;
 
@@ -67,19 +71,12 @@ impl ListedReplica {
         kind: WriteKind,
         is_other_server: impl Fn(&str) -> bool,
     ) -> Opinion {
-        // A sentinel may take 10 s to notice that a replica has caught up. Grants wait in such a
-        // case. Renewals do not, because each full resync would cost all held leases.
-        let is_renewal = kind == WriteKind::Renewal;
-        let is_out_of_sync = match &self.link {
-            Link::Unknown => false,
-            Link::Up {
-                upstream,
-                is_first_info,
-            } => is_other_server(upstream) && (is_renewal || !is_first_info),
-            Link::Down { upstream } => {
-                is_renewal || upstream.as_deref().is_some_and(is_other_server)
-            }
-            Link::FirstSync | Link::DownTooLong => true,
+        let is_out_of_sync = match self.link.sync_state(is_other_server) {
+            SyncState::InSync => false,
+            // If the replica has caught up, it can be promoted. So a grant waits for it to confirm.
+            // A renewal does not, or each full resync would make all held leases expire.
+            SyncState::MayHaveCaughtUp => kind == WriteKind::Renewal,
+            SyncState::OutOfSync => true,
         };
         if is_out_of_sync || self.has_priority_0 {
             return Opinion::RuledOut;
@@ -89,6 +86,46 @@ impl ListedReplica {
             Contact::Replies => Opinion::MayPromote,
             Contact::Lost => Opinion::RuledOutHere,
             Contact::Silent => Opinion::RuledOut,
+        }
+    }
+}
+
+/// Whether a replica gets the writes of the primary, as far as a sentinel knows.
+enum SyncState {
+    InSync,
+    /// It did not at its last `INFO`. But that is up to 10 s old, and it may do so by now.
+    MayHaveCaughtUp,
+    OutOfSync,
+}
+
+impl Link {
+    /// Returns whether a replica with this link gets the writes of the primary. `is_other_server`
+    /// tells whether an address is surely not that of the primary.
+    fn sync_state(&self, is_other_server: impl Fn(&str) -> bool) -> SyncState {
+        match self {
+            Self::Unknown => SyncState::InSync,
+            Self::Up {
+                upstream,
+                is_first_info,
+            } => {
+                if !is_other_server(upstream) {
+                    SyncState::InSync
+                } else if *is_first_info {
+                    // A failover may have made it follow the new primary right after that `INFO`.
+                    SyncState::MayHaveCaughtUp
+                } else {
+                    SyncState::OutOfSync
+                }
+            }
+            Self::Down { upstream } => {
+                // A link to another server brings no writes of the primary when it is up again.
+                if upstream.as_deref().is_some_and(is_other_server) {
+                    SyncState::OutOfSync
+                } else {
+                    SyncState::MayHaveCaughtUp
+                }
+            }
+            Self::FirstSync | Self::DownTooLong => SyncState::OutOfSync,
         }
     }
 }
