@@ -17,7 +17,7 @@ mod times;
 
 pub use self::between_processes::IdleWaiter;
 pub(crate) use self::between_processes::fairness_rules::{
-    Contention, RecentLeases, SeriesId, Start,
+    Contention, Precedence, RecentLeases, SeriesId, Start,
 };
 pub(crate) use self::between_processes::line::{Lines, wake_line};
 pub(crate) use self::between_processes::{Advice, Trigger, Votes, Waiter};

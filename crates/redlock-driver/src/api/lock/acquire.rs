@@ -14,7 +14,7 @@ use crate::lease::{Context, LeaseInner, Operation, Stopwatch};
 use crate::node::Node;
 use crate::request::MANAGER_LEN;
 use crate::runtime::{LeaseSeed, RandomPool, Runtime, timeout};
-use crate::wait::{AcquireMode, PermitGate, Pools, Turn};
+use crate::wait::{AcquireMode, PermitGate, Pools, Precedence, Turn};
 
 /// The state that the callers of one manager share while they acquire leases.
 pub(crate) struct Acquirer<R> {
@@ -54,22 +54,23 @@ impl<R: Runtime> Acquirer<R> {
         &self.pools
     }
 
-    /// Whether a caller of this lease would have to wait, as far as this manager knows.
-    pub(crate) fn is_contended(&self, spec: &LeaseSpec, now: Instant) -> bool {
-        // A forked child must not use the state of its parent.
+    /// Continues the series of this resource for an attempt without a wait, unless others should go
+    /// first: callers of this manager that use one of the resources, or other processes.
+    pub(crate) fn try_continue_series(&self, spec: &LeaseSpec, now: Instant) -> Precedence {
+        // A forked child must not use the state of its parent. Its attempt reports the error.
         if self.context.check_process().is_err() {
-            return false;
+            return Precedence::Ours;
         }
 
         let mut resources = spec.resources().iter();
         if resources.any(|resource| self.gate.is_used(resource)) {
-            return true;
+            return Precedence::Others;
         }
 
         let retry_delay = spec.config().retry_delay();
         self.context
             .recent
-            .would_wait(spec.resource(), now, retry_delay)
+            .try_continue_series(spec.resource(), now, retry_delay)
     }
 
     pub(crate) fn is_cluster(&self) -> bool {

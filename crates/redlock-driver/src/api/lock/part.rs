@@ -8,7 +8,7 @@ use super::Lock;
 use super::acquire::Acquirer;
 use crate::api::lease::Lease;
 use crate::runtime::Runtime;
-use crate::wait::AcquireMode;
+use crate::wait::{AcquireMode, Precedence};
 
 impl<R: Runtime> Lock<R> {
     /// Acquires a lease that the caller does not get yet, so that `hold_at_least` does not apply to
@@ -39,11 +39,14 @@ impl<R: Runtime> Lock<R> {
             .count_failed_call(error, false);
     }
 
-    /// Whether a caller would have to wait, as far as the manager knows.
-    pub(crate) fn is_contended(&self, now: Instant) -> bool {
-        self.spec
-            .as_ref()
-            .is_ok_and(|spec| self.acquirer.is_contended(spec, now))
+    /// Notes that an attempt without a wait follows the manager's last lease on this resource,
+    /// unless other callers should go first.
+    pub(crate) fn try_continue_series(&self, now: Instant) -> Precedence {
+        match &self.spec {
+            Ok(spec) => self.acquirer.try_continue_series(spec, now),
+            // The settings are invalid, which the attempt reports.
+            Err(_) => Precedence::Ours,
+        }
     }
 
     pub(crate) fn acquirer(&self) -> &Acquirer<R> {

@@ -3,6 +3,9 @@
 //! The settlement decides which locks are acquired next, and when all leases are given back to
 //! avoid a deadlock. A lock has two numbers: its *part* is its index in the caller's list, and its
 //! *rank* is its index in the order of acquisition. The settlement knows only ranks.
+//!
+//! Leases of a manager that follow each other on a resource form a *series*. An attempt without a
+//! wait continues it, unless other callers have [`Precedence`].
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -21,7 +24,7 @@ use super::leases::Leases;
 use crate::api::lease::Lease;
 use crate::api::lock::Lock;
 use crate::runtime::{Runtime, random_seed, timeout};
-use crate::wait::AcquireMode;
+use crate::wait::{AcquireMode, Precedence};
 
 /// Acquires the leases of all locks, of which there must be at least one. An acquire that starts
 /// when no time is left to wait uses the mode `without_time`.
@@ -170,13 +173,17 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
     /// Returns the first step. If a resource is known to be in use, a caller that may wait acquires
     /// the locks one after the other.
     fn start(&mut self, max_wait: Duration) -> SettlementStep {
-        let is_contended = |lock: &Lock<R>| lock.is_contended(lock.runtime().now());
-
-        if !max_wait.is_zero() && self.locks.iter().any(is_contended) {
-            self.settlement.start_in_order()
-        } else {
-            self.settlement.start(self.begun)
+        let may_wait = !max_wait.is_zero();
+        if may_wait {
+            for lock in self.locks {
+                let precedence = lock.try_continue_series(lock.runtime().now());
+                if precedence == Precedence::Others {
+                    return self.settlement.start_in_order();
+                }
+            }
         }
+
+        self.settlement.start(self.begun)
     }
 
     fn schedule(&mut self, ranks: VecDeque<usize>, until: Instant) {

@@ -3,6 +3,9 @@
 //! A caller that does not wait tries each resource once. With a few resources, a caller that waits
 //! joins the waiting *line* of each. With many, it takes part in a *search*: the callers of a
 //! manager that want the same resources form a *pool*, which tells them which one to try next.
+//!
+//! Leases of a manager that follow each other on a resource form a *series*. An attempt without a
+//! wait continues it, unless other callers have [`Precedence`].
 
 use std::future::{pending, poll_fn};
 use std::hash::BuildHasher as _;
@@ -19,7 +22,7 @@ use redlock_core::{Config, ConfigError, Error, Instant, NotAcquired, NotAcquired
 use crate::api::lease::Lease;
 use crate::api::lock::Lock;
 use crate::runtime::{Runtime, timeout};
-use crate::wait::{AcquireMode, PoolKey, PoolMember};
+use crate::wait::{AcquireMode, PoolKey, PoolMember, Precedence};
 
 /// One call of an [`AnyLock`](super::AnyLock).
 pub(super) struct Choice<'a, R> {
@@ -44,9 +47,13 @@ impl<R: Runtime> Choice<'_, R> {
     /// Acquires one resource, in the way that suits the caller's time and the number of resources.
     pub(super) async fn acquire(&self) -> Result<Lease<R>, Error> {
         if self.max_wait().is_zero() {
-            // Locks whose resource is known to be in use are tried last.
+            // Locks for which others should go first are tried last. The closure runs at most once
+            // for each lock.
             let mut locks = self.shuffled();
-            locks.sort_by_cached_key(|lock| lock.is_contended(self.begun));
+            locks.sort_by_cached_key(|lock| {
+                let precedence = lock.try_continue_series(self.begun);
+                precedence == Precedence::Others
+            });
 
             return match self.try_each(locks).await? {
                 FirstPass::Acquired(lease) => Ok(lease),
@@ -82,8 +89,11 @@ impl<R: Runtime> Choice<'_, R> {
 
         let mut failures = Failures::default();
         for lock in locks {
-            if will_wait && lock.is_contended(self.begun) {
-                continue;
+            if will_wait {
+                let precedence = lock.try_continue_series(self.begun);
+                if precedence == Precedence::Others {
+                    continue;
+                }
             }
 
             let failure = match lock.acquire_part(mode, self.begun).await {

@@ -86,6 +86,16 @@ pub(crate) enum Start {
     AfterMoment,
 }
 
+/// The answer to a caller that wants to make an attempt without any wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub(crate) enum Precedence {
+    /// The manager knows of no other caller that should go first.
+    Ours,
+    /// Other callers should go first, in this manager or elsewhere.
+    Others,
+}
+
 impl RecentLeases {
     /// Adds a lease to the series of a resource, until [`leave`](Self::leave). Also returns how its
     /// caller lets others go first, if it does. `retry_delay` is `None` if the caller has no time
@@ -129,25 +139,32 @@ impl RecentLeases {
         }
     }
 
-    /// Continues the series for a caller that makes one attempt without a wait. Returns true
-    /// instead, and changes nothing, if [`enter`](Self::enter) would let others go first.
-    pub(crate) fn would_wait(&self, resource: &str, now: Instant, retry_delay: Duration) -> bool {
+    /// Continues the series for a caller that makes one attempt without a wait.
+    ///
+    /// If it is time to let others go first, the series stays as it is, so that
+    /// [`enter`](Self::enter) decides the same when the caller comes back to wait.
+    pub(crate) fn try_continue_series(
+        &self,
+        resource: &str,
+        now: Instant,
+        retry_delay: Duration,
+    ) -> Precedence {
         let id = SeriesId::of(resource);
         let mut shard = self.shard(id);
         let Some(series) = shard.series.get_mut(&id) else {
-            return false;
+            return Precedence::Ours;
         };
 
         let mut continued = series.clone();
         let start = continued.on_caller(id, now, now, retry_delay);
         if start.is_some() {
-            return true;
+            return Precedence::Others;
         }
 
         // The attempt may fail, and the next caller then needs the end of the last lease.
         continued.ended = series.ended;
         *series = continued;
-        false
+        Precedence::Ours
     }
 
     pub(crate) fn on_contention(&self, id: SeriesId, contention: Contention) {
