@@ -46,7 +46,9 @@ impl<R: Runtime> LeaseInner<R> {
     /// Acquires the lease that another holder has handed over with this ticket.
     pub(crate) async fn take_over(self: &Arc<Self>, ticket: &Ticket) -> Result<(), Error> {
         let now = self.runtime().now();
-        self.start_acquire(now, Stopwatch::start(now, None), |machine, now| {
+        // A take-over is a call of its own, and never a part of one for several leases.
+        let part_of = None;
+        self.start_acquire(now, Stopwatch::start(now, part_of), |machine, now| {
             machine.take_over(now, ticket)
         })?;
 

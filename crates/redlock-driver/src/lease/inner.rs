@@ -147,6 +147,7 @@ impl<R: Runtime> LeaseInner<R> {
             }
         }
 
+        // Only a lease that was registered has a key.
         if let Some(key) = self.timer_key.get() {
             log::settled(&self.spec, stats);
             self.timer.deregister(*key);

@@ -108,6 +108,7 @@ impl<R: Runtime> LeaseInner<R> {
         command: Command,
         has_next_caller: &mut Option<bool>,
     ) -> LeaseGuard<'a> {
+        // A delete need not be sent to a node that has certainly refused its acquire.
         if state.try_reply_locally(&command) {
             return state;
         }
@@ -131,8 +132,9 @@ impl<R: Runtime> LeaseInner<R> {
             more_follows = *has_next_caller.get_or_insert_with(has_waiters);
         }
 
-        // After a handle is dropped, the runtime may be about to stop. Closing a manager waits for
-        // the deletes.
+        // After a handle is dropped, the runtime may be about to stop, so the delete must be
+        // written at once. That is needless if the manager is being closed, which waits for the
+        // deletes.
         let urgent = state.completions().is_abandoned() && !self.context().leases.is_closed();
         let now = state.now();
         drop(state);
@@ -185,6 +187,7 @@ impl<R: Runtime> LeaseInner<R> {
         }
         drop(state);
 
+        // This wakes the callers whose time is over, and that share the result of this acquire.
         drop(effects.last_attempt);
         context.log(self.spec(), event, effects.time);
         self.timer().wake_for_events();
@@ -270,7 +273,8 @@ impl<R: Runtime> LeaseInner<R> {
 
 impl<R: Runtime> ReplySink for LeaseInner<R> {
     /// Passes a reply to the machine. Returns the number of nodes if that woke a caller, whose next
-    /// operation sends a command to each.
+    /// operation sends a command to each, and otherwise 0. The larger the result, the more callers
+    /// the node wakes before it lets them run.
     fn on_reply(
         self: Arc<Self>,
         now: Instant,

@@ -60,8 +60,8 @@ impl<R: Runtime> Context<R> {
         let lines = Lines::new(&nodes);
         let recent = RecentLeases::default();
 
-        // A full server hands out the items of a queue, so a claim does not show whether it grants
-        // leases.
+        // A server that is out of memory refuses leases, but still hands out the items of a queue.
+        // So the replies to claims say nothing about refusals, and their manager observes no nodes.
         let refusals = Refusals::new(if counters.is_of_claims { &[] } else { &nodes });
 
         Self {

@@ -7,6 +7,9 @@
 //! A lease has *ended* when it is neither being acquired nor held. It is *settled* when its
 //! clean-up is over too. Its *permit* keeps the other callers of its manager waiting. While another
 //! client has the key, its *wait task* tells the machine when to ask again.
+//!
+//! Leases of a manager that follow each other on a resource form a *series*. A lease on several
+//! resources waits for one of them at a time, the *awaited* one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -319,6 +322,8 @@ impl LockedLease {
         if let Some(command) = self.commands.remove(id) {
             names_resource = self.update_awaited(command.node, &reply);
 
+            // A node that has certainly refused an acquire has no key with its token. Noting that
+            // saves the delete when the attempt is cleaned up.
             if let Some(token) = command.acquires
                 && self.is_acquiring()
                 && is_certain_refusal(nodes, command.node, &reply)
@@ -405,6 +410,9 @@ impl LockedLease {
             })
         });
 
+        // The machine keeps what a `Command` has no fields for: further keys and a proposed fencing
+        // token, a release that leaves the key locked for a time, and an *override*, which turns an
+        // acquire into a take-over or a raise of the fencing counter.
         let extras = self.machine.extras(&command);
         let delayed = self.machine.delayed_release(&command);
         let overridden = self.machine.override_of(&command);
@@ -433,6 +441,8 @@ impl LockedLease {
             traced,
         });
 
+        // With a label, the value of the key also names the holder, so each request needs that of
+        // its attempt. Old attempts are kept while commands for them may still be sent.
         if let Some(labels) = &mut self.labels {
             labels.apply(runtime, &mut request);
             if !self.machine.has_output() {
@@ -452,6 +462,8 @@ impl LockedLease {
     ) -> EventEffects {
         explain_timeouts(&context.nodes, resource, event);
 
+        // Other callers whose time is over may wait for the result of this acquire, as their *last
+        // attempt*. Dropping it wakes them, so it is returned.
         let mut last_attempt = None;
         match event {
             Event::AttemptFailed { cause, .. } => {
@@ -538,7 +550,9 @@ impl LockedLease {
         self.is_settled = true;
 
         if let Some(series) = self.turn.leave_series() {
-            context.recent.leave(series, None);
+            // A lease that was held has left its series in `record_end`, with the time of its end.
+            let held_until = None;
+            context.recent.leave(series, held_until);
         }
         self.reporter.on_settled(&context.events, resource);
 

@@ -88,6 +88,7 @@ impl<'a, R: Runtime> WaitTask<'a, R> {
             Start::AfterMoment if self.lease.spec().config().wake_on_release() => {
                 self.check_lines();
             }
+            // Without `wake_on_release`, the manager uses no lines.
             Start::AfterMoment => {}
         }
     }
@@ -173,6 +174,7 @@ impl<'a, R: Runtime> WaitTask<'a, R> {
         };
 
         let resources = self.lease.spec().resources();
+        // If there are too many lines to check, a random start gives each a chance over time.
         let first = if resources.len() > MAX_CHECKED_LINES {
             let random = random_seed(self.lease.runtime()).unwrap_or_default();
             (random % resources.len() as u64) as usize

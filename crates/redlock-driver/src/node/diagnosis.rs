@@ -99,6 +99,7 @@ fn is_closed_by_server(cause: &Cause) -> bool {
         cause.kind(),
         CauseKind::Disconnected | CauseKind::Unreachable
     );
+    // These failures are in this process, or at a server that sentinels or a cluster have named.
     let is_other_party = matches!(cause.party(), Party::Client | Party::Primary | Party::Shard);
 
     let is_before_accept = matches!(cause.step(), Some(ConnectStep::LookUp | ConnectStep::Tcp));
@@ -120,7 +121,8 @@ impl Node {
     #[doc(hidden)]
     #[must_use]
     pub fn explain_timeout(&self, key: Option<&str>, cause: Cause) -> Cause {
-        self.completed(key, &cause, false).unwrap_or(cause)
+        let is_write = false;
+        self.completed(key, &cause, is_write).unwrap_or(cause)
     }
 
     /// Adds to a timeout which server was to reply, and that it may be waiting for its replicas.
@@ -136,6 +138,7 @@ impl Node {
         );
         let is_silent = cause.kind() == CauseKind::Timeout || cause.problem() == Problem::NoReply;
         let is_timeout = is_silent || is_connecting;
+        // `Party::Server` is the default. A cause with another party names its source already.
         if !is_timeout || cause.party() != Party::Server {
             return None;
         }
@@ -163,6 +166,7 @@ impl Node {
 /// Completes the timeouts in an event of the lease on `key`. A silent node of which more is known
 /// gets a fault.
 pub(crate) fn explain_timeouts(nodes: &[Node], key: &str, event: &mut Event) {
+    // `is_write` says that replicas must confirm the operation, which a release does not need.
     let (report, is_write) = match event {
         Event::AcquireFailed(cause) | Event::AttemptFailed { cause, .. } => {
             (&mut cause.quorum, true)
@@ -171,6 +175,7 @@ pub(crate) fn explain_timeouts(nodes: &[Node], key: &str, event: &mut Event) {
             (cause, true)
         }
         Event::ReleaseFailed(cause) => (cause, false),
+        // The other events have no reports of nodes.
         _ => return,
     };
 

@@ -366,6 +366,8 @@ impl Request {
         let description = match self.kind {
             RequestKind::Read | RequestKind::TimeLeft => return self.clone(),
             RequestKind::Script => &description::NOTHING,
+            // The delete compares the key with `NO_TOKEN`, which no lease has, so it deletes
+            // nothing.
             RequestKind::Lease | RequestKind::Probe => &description::DELETE,
         };
         Self {

@@ -14,6 +14,9 @@ pub(crate) trait ReplySink: Send + Sync {
     /// Takes the reply to a command, or the reason why there will be none. Called once for each
     /// command that is not cancelled. The reply was there at `now`. If this woke a caller, returns
     /// how many nodes the caller sends its commands to, and otherwise 0.
+    ///
+    /// A node wakes only a share of its waiting callers before it lets them run. It multiplies that
+    /// share by the result.
     fn on_reply(self: Arc<Self>, now: Instant, id: CommandId, reply: Result<Reply, Fault>)
     -> usize;
 }

@@ -236,6 +236,7 @@ fn wake(mut state: MutexGuard<'_, TimerState>) {
 /// Runs the task: calls the targets that are due, delivers events, and sleeps, until no target is
 /// left.
 async fn drive<R: Runtime>(mut guard: DriverGuard<R>) {
+    // If the runtime drops this task, `guard` ends the targets. It is emptied only at the end.
     let Some(driver) = guard.0.clone() else {
         return;
     };

@@ -39,11 +39,13 @@ impl<R: Runtime> HolderReader<R> {
     pub(crate) async fn probe(&self) {
         let nodes = &self.context.nodes;
 
-        // A refused key may be on another shard, or have other access rules than this one.
+        // Keys that a node has refused earlier get trials too, because they may be on another
+        // shard, or have other access rules. This key gets its trial below in any case.
         let mut refused = self.context.refusals.open();
         refused.retain(|(_, key)| *key != self.key);
 
-        // A read is all that etcd gets, and a cluster passes it on to its shards that are down.
+        // The read tests what the trials miss: etcd, which has no trials, and the other shards of a
+        // cluster that are down, to which the cluster passes a read on.
         let read = Request::read(Arc::clone(&self.key), self.deadline());
         let reads = nodes.iter().map(|node| self.read_at(node, &read));
 
@@ -93,6 +95,7 @@ impl<R: Runtime> HolderReader<R> {
         let runtime = &self.context.runtime;
         let node = &self.context.nodes[trial.node];
         let deadline = self.deadline();
+        // Nothing is sent on these channels. The task drops each sender when its step has ended.
         let (set_running, set_ended) = oneshot::channel::<()>();
         let (script_running, script_ended) = oneshot::channel::<()>();
 
@@ -114,6 +117,7 @@ impl<R: Runtime> HolderReader<R> {
             let _ = set_ended.await;
 
             let ended = timeout::timeout_at(runtime, deadline, script_ended).await;
+            // This lets the node note the missing reply before the caller reads its health.
             if ended.is_none() {
                 node.handle_timeout();
             }
@@ -150,6 +154,8 @@ impl<R: Runtime> HolderReader<R> {
             },
         });
 
+        // If the user has no permission for the key of the trial, that says nothing about leases.
+        // So it is not recorded, and the script tries the resource itself.
         let key = match self.send_for(trial, &set).await {
             Ok(Reply::Error(error)) if error.to_cause().problem() == Problem::ForbiddenKey => {
                 Arc::clone(&trial.resource)

@@ -25,6 +25,8 @@ use crate::runtime::{Runtime, timeout};
 pub struct HolderWatch(BoxStream<'static, HolderResult>);
 
 impl HolderWatch {
+    /// Makes a stream of the present holder, and then of each change. Its state is the last result,
+    /// of which there is none at first.
     pub(crate) fn new<R: Runtime>(reader: HolderReader<R>) -> Self {
         let states = stream::unfold(None, move |last: Option<HolderResult>| {
             let reader = reader.clone();
@@ -76,6 +78,7 @@ async fn next_change<R: Runtime>(
     let mut hints: Vec<_> = nodes.iter().map(|_| Hints::default()).collect();
 
     loop {
+        // The same holder is no change, and neither is a holder that is still unknown.
         match (reader.read().await, &last) {
             (Ok(holder), Some(Ok(known))) if holder == *known => {}
             (Err(Error::HolderUnknown(_)), Some(Err(_))) => {}

@@ -136,8 +136,9 @@ impl<R: Runtime> Acquirer<R> {
         self.context.check_process()?;
         self.context.wait_for_listener().await;
 
-        // If clients split the votes of the nodes, all are refused, and must ask again. Callers
-        // whose time ends together share one attempt, and only the one that has made it does that.
+        // If clients split the votes of the nodes, all are refused, and must ask again. But a
+        // caller may fail at the gate, with the failure of another caller that has asked in its
+        // place. Only the caller that `has_asked` the nodes itself asks again.
         let may_split = matches!(mode, AcquireMode::Attempts) && self.context.nodes.len() > 1;
         let mut has_asked = false;
         let acquired = match self
@@ -188,14 +189,21 @@ impl<R: Runtime> Acquirer<R> {
         let (token, jitter_seed) = self.new_token(runtime.now())?;
 
         let now = runtime.now();
-        let (series, _) = self.context.recent.enter(spec.resource(), now, now, None);
+
+        // The keys are held already, so this lease neither waits nor lets others go first.
+        let retry_delay = None;
+        let start = None;
+        let (series, _) = self
+            .context
+            .recent
+            .enter(spec.resource(), now, now, retry_delay);
         let machine = LeaseMachine::new(spec, token, jitter_seed);
         let lease = LeaseInner::new(
             Arc::clone(&self.context),
             machine,
             Turn::default(),
             series,
-            None,
+            start,
         );
         lease.register()?;
 
@@ -205,7 +213,8 @@ impl<R: Runtime> Acquirer<R> {
         Ok(handle)
     }
 
-    /// Tells a closed manager from a runtime that stops.
+    /// Turns [`Error::NoRuntime`] into [`Error::Closed`] if the manager was closed, and yields
+    /// before that error if the runtime is shutting down. Other results pass unchanged.
     async fn explain(&self, acquired: Result<Lease<R>, Error>) -> Result<Lease<R>, Error> {
         if !matches!(acquired, Err(Error::NoRuntime)) {
             return acquired;
@@ -257,8 +266,9 @@ impl<R: Runtime> Acquirer<R> {
         let may_wait = turn.permit.is_some() && waited < mode.max_permit_wait(config);
         let retry_delay = may_wait.then(|| config.retry_delay());
 
-        // Leases on different sets of resources form a series by the one that they pass on to each
-        // other.
+        // A series belongs to one resource. A lease on several uses the one whose permit it has
+        // waited for last (`passed_on`), because that is the one that it shares with the lease
+        // before it.
         let resource = spec
             .resources()
             .get(turn.passed_on)

@@ -38,7 +38,8 @@ pub(crate) async fn across_failover<R: Runtime, T, E, F: Future<Output = Result<
             return result;
         }
 
-        // With `replicas`, or without a runtime, the next call may fail at once.
+        // The pause prevents a busy loop, because with `replicas` the next call may fail at once.
+        // It fails if there is no runtime.
         let pause = timeout::sleep_in_task(runtime, now.saturating_add(RETRY_INTERVAL));
         if pause.await.is_err() {
             return result;

@@ -53,6 +53,7 @@ impl<R: Runtime> Lock<R> {
         let spec = defaults
             .for_resource(Arc::clone(&resource))
             .map_err(Error::from);
+        // Some nodes, such as etcd, give each lease a fencing token without being asked.
         let spec = if acquirer.always_fences() {
             spec.and_then(|spec| always_fenced(spec, &acquirer))
         } else {
@@ -474,10 +475,11 @@ impl<R: Runtime> Lock<R> {
     #[inline]
     fn end_call(&self, acquired: Result<Lease<R>, Error>) -> Result<Lease<R>, Error> {
         let count = |error: &Error| {
+            let is_whole_call = true;
             self.acquirer
                 .context()
                 .counters
-                .count_failed_call(error, true);
+                .count_failed_call(error, is_whole_call);
         };
         acquired.map(Lease::into_use).inspect_err(count)
     }

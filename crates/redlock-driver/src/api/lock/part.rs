@@ -33,10 +33,11 @@ impl<R: Runtime> Lock<R> {
 
     /// Counts the error that a call returns which has tried parts.
     pub(crate) fn count_error(&self, error: &Error) {
+        let is_whole_call = false;
         self.acquirer
             .context()
             .counters
-            .count_failed_call(error, false);
+            .count_failed_call(error, is_whole_call);
     }
 
     /// Notes that an attempt without a wait follows the manager's last lease on this resource,

@@ -40,9 +40,11 @@ pub(crate) async fn settle_split_vote<R: Runtime, T, F: Future<Output = Result<T
         let asked = runtime.now();
         match reader.clone().in_task(any_holder).await {
             Ok(None) => {}
-            // While a node is down, the key of a contender that has failed too can look like a part
-            // of a majority.
+            // While a node is down, the key of a contender that has failed too might be a part of a
+            // majority, so the holder is unknown. If some nodes have granted our attempt, a split
+            // vote is likely enough for one repetition.
             Err(Error::HolderUnknown(_)) if repetition == 0 && failure.quorum.succeeded > 0 => {}
+            // There is a holder, or there may be one, so the refusal stands.
             Ok(Some(_)) | Err(_) => break,
         }
 

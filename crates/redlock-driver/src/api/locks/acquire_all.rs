@@ -51,7 +51,8 @@ pub(super) async fn acquire_all<R: Runtime>(
                 parts: ranks,
                 until,
             } => {
-                is_late = ranks.len() < locks.len() && call.clock.now() > call.deadline;
+                let holds_a_part = ranks.len() < locks.len();
+                is_late = holds_a_part && call.clock.now() > call.deadline;
                 call.schedule(ranks.into(), until);
             }
             SettlementStep::StartOver { part: rank, until } => {
@@ -94,6 +95,7 @@ pub(super) async fn acquire_all<R: Runtime>(
 
         step = match ended {
             Some((rank, result)) => call.on_result(rank, result)?,
+            // The limit has passed, or no acquire is left to wait for.
             None => SettlementStep::Failed,
         };
     }
@@ -317,6 +319,7 @@ fn hold_together<R: Runtime>(leases: &mut Vec<Option<Lease<R>>>) -> Result<Lease
 /// The error for a lease that has ended before the others were acquired, or has come too late to
 /// acquire them.
 fn expired<R: Runtime>(lock: &Lock<R>) -> Error {
+    // The error needs a report for each node. The lease was acquired, so all count as a yes.
     let names = lock.nodes();
     let report = |(name, index): (&_, _)| NodeReport {
         node: NodeId::new(index),

@@ -67,6 +67,7 @@ impl<R: Runtime> Choice<'_, R> {
             self.search(self.join()).await
         };
 
+        // The failure may be that of a single attempt, but a caller with a time limit has waited.
         acquired.map_err(|error| match (error, self.mode) {
             (Error::NotAcquired(failure), AcquireMode::Within(_)) => waited_in_vain(failure).into(),
             (error, _) => error,
@@ -123,8 +124,8 @@ impl<R: Runtime> Choice<'_, R> {
         };
 
         // If each caller waited in the line of each resource, the cost would be callers times
-        // resources. So only the callers at the front do, and the others search when their time is
-        // nearly over.
+        // resources. So only the earliest callers of the pool (its *front*) do. A caller that has
+        // not got there when its time is nearly over searches instead.
         let member = self.join();
         let timeout = timeout::sleep_in_task(self.runtime, self.last_attempt_at());
         let has_timed_out = matches!(
@@ -213,6 +214,8 @@ impl<R: Runtime> Choice<'_, R> {
                     }
                 }
 
+                // A caller without an attempt waits for its turn. One whose attempts keep failing
+                // makes several at once, to get through a large pool sooner.
                 let next = if attempts.is_empty() {
                     member.poll_attempt(self.runtime, cx)?
                 } else if attempts.len() < max_concurrent_attempts(failed, is_past_deadline) {

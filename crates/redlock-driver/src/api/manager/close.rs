@@ -79,8 +79,8 @@ pub(super) fn all_nodes<R>(contexts: &[Arc<Context<R>>]) -> impl Iterator<Item =
     contexts.iter().flat_map(|context| context.nodes.iter())
 }
 
-/// Counts the leases without a handle whose release no majority has confirmed. The other leases are
-/// counted when their `release` fails.
+/// Counts the leases that were dropped (are *abandoned*), and whose release no majority has
+/// confirmed. A lease whose holder calls `release` is counted when that call fails.
 pub(crate) fn count_unreleased(nodes: &[Node]) -> usize {
     let mut unconfirmed = BTreeMap::<_, usize>::new();
     for node in nodes {

@@ -104,6 +104,8 @@ impl CallBatch {
                 break;
             }
 
+            // A shared reply is divided by items, so a call without items cannot share a script. If
+            // only some items fit, the caller learns how many, and sends the rest in another call.
             let goes_alone = call.items.is_empty();
             let is_full = items < call.items.len();
             arguments.extend(call.items.into_iter().take(items).flatten());

@@ -156,7 +156,8 @@ impl QueueCalls {
                 sent.on_ended(ended, backlog, runtime.now());
             }
 
-            // What the first callers add next is sent before the others are woken.
+            // Only about half a batch of callers is woken, and then this task yields. So what they
+            // add next is sent before the others are woken, and the server has work meanwhile.
             let woken_callers = sent.deliver_replies(max_calls / 2);
             let has_more_to_do = sent.has_several_callers || is_full || !sent.ended.is_empty();
             has_yielded = woken_callers > 0 && has_more_to_do;

@@ -1,4 +1,6 @@
 //! Sends each command of a claim as one script, and passes its reply straight to the lease.
+//!
+//! A *claim* is the lease that a worker has on an item of a queue.
 
 use std::sync::{Arc, Mutex};
 
@@ -60,6 +62,7 @@ impl ClaimCall {
             urgent,
             ..SendOptions::default()
         };
+        // The epoch is a placeholder for the deadline, which is set when the call is sent.
         let request = Request::script(&script.0, keys, arguments, Instant::EPOCH, options);
         Self {
             request,
@@ -151,8 +154,11 @@ impl<S: ClaimScripts> ClaimSink<S> {
 }
 
 impl<S: ClaimScripts> ReplySink for ClaimSink<S> {
-    /// Passes the converted reply to the lease, and returns [`WAKE_FACTOR`] if that has woken a
-    /// worker, and otherwise 0.
+    /// Passes the converted reply to the lease. Returns 0 if that has woken no worker, and
+    /// otherwise [`WAKE_FACTOR`].
+    ///
+    /// The node wakes only a share of its waiting callers before it lets them run. It multiplies
+    /// that share by the result, so a larger result wakes more workers at once.
     fn on_reply(
         self: Arc<Self>,
         now: Instant,
@@ -170,7 +176,9 @@ impl<S: ClaimScripts> ReplySink for ClaimSink<S> {
         }
 
         let converted = self.scripts.on_reply(pending, reply);
-        WAKE_FACTOR * Arc::clone(&self.lease).on_reply(now, id, converted)
+        // A claim has one node, so its lease returns 1 if it has woken the worker.
+        let lease_factor = Arc::clone(&self.lease).on_reply(now, id, converted);
+        WAKE_FACTOR * lease_factor
     }
 }
 

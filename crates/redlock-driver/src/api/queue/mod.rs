@@ -41,6 +41,7 @@ impl<R: Runtime> Manager<R> {
             return None;
         }
 
+        // The second node gets a manager of its own, so that it is closed together with this one.
         let own = self
             .dependent(node.build_sibling(), Config::default())
             .ok()?;
@@ -148,11 +149,13 @@ impl<R: Runtime> ScriptRunner<R> {
         Some(reply)
     }
 
-    /// Does the same for a script that takes pairs of an id and a payload before its arguments, and
+    /// Runs a script that takes pairs of an id and a payload before its arguments, and
     /// replies with a byte for each. Equal calls that wait together share one script.
     ///
     /// Sends as many of the first items as there is room for, and at least one. Returns their
     /// number, and their part of the reply.
+    ///
+    /// Returns `None` without a runtime, and in a forked child.
     pub async fn call_with_items(
         &self,
         call: &ScriptCall,
@@ -182,23 +185,24 @@ impl<R: Runtime> ScriptRunner<R> {
         Some((items, reply))
     }
 
-    /// Prepares an idle worker to wait for a change of this key. Closing the manager waits until it
-    /// has left the line.
+    /// Prepares an idle worker to wait for a change of this key, in a line with the workers of
+    /// other managers. Closing the manager waits until it has left that line.
     #[must_use]
     pub fn idle_waiter(&self, key: &Arc<str>, config: &Config) -> IdleWaiter<R> {
-        let (nodes, lines) = (self.parent.nodes(), self.parent.lines());
-        IdleWaiter::new(
-            Waiter::new(
-                self.runtime(),
-                nodes,
-                lines,
-                key,
-                config,
-                Trigger::Change,
-                true,
-            ),
+        // Only a waiter with a permit joins the line. Callers of a lock take turns for one, but
+        // each idle waiter may join.
+        let has_permit = true;
+        let waiter = Waiter::new(
+            self.runtime(),
+            self.parent.nodes(),
+            self.parent.lines(),
+            key,
             config,
-        )
+            Trigger::Change,
+            has_permit,
+        );
+
+        IdleWaiter::new(waiter, config)
     }
 
     /// Tells up to `count` managers behind the first in a line that they are the first too.

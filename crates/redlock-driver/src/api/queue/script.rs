@@ -50,7 +50,8 @@ impl LuaScript {
         self.1
     }
 
-    /// Runs the model at once, for tests. `key` is the first of `KEYS`.
+    /// Runs the model of the script at once, for tests: the Rust code that a server in memory runs
+    /// in place of the Lua. `key` is the first of `KEYS`.
     pub fn execute(
         &'static self,
         node: &mut MemoryNode,
@@ -61,13 +62,15 @@ impl LuaScript {
         let request = Request::script(&self.0, &[key], arguments, now, SendOptions::default());
         let (command, extras) = request.to_command();
 
+        // Only a lease with a label stores its holder.
+        let holder = None;
         node.execute_script(
             now,
             key,
             &command.intent,
             &extras,
             &request.to_memory_script(),
-            None,
+            holder,
         )
     }
 }
@@ -93,6 +96,7 @@ impl ScriptCall {
             reply_timeout: timeout,
             ..SendOptions::default()
         };
+        // The epoch is a placeholder for the deadline, which is set when the call is sent.
         let request = Request::script(&script.0, keys, arguments, Instant::EPOCH, options).into();
 
         Self {

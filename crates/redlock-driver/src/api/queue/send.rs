@@ -41,7 +41,10 @@ pub(super) async fn send_batch(
     }
 }
 
-/// Returns the reply to a request, or fails when the process has run for `limit`.
+/// Returns the reply to a request, and repeats one that was not sent for a transient reason.
+///
+/// It fails after `limit`. That is counted in short steps, so that most of the time in which the
+/// process was stopped does not count.
 async fn send_request(
     runtime: &impl Runtime,
     node: &Node,

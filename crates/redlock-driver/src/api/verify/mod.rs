@@ -138,8 +138,9 @@ impl<R: Runtime> Manager<R> {
             let (queried, tried) = join(join_all(queries), leases.hold(&runtime, deadline)).await;
             let (mut facts, slow_connections): (Vec<_>, Vec<_>) = queried.into_iter().unzip();
 
-            // `down_after` is known only while the sentinels are followed, so it is read before the
-            // trial leases are dropped.
+            // `down_after` is how long sentinels wait before they count a primary as down. It is
+            // known only while the node is connected to them, so it is read before `leases` is
+            // dropped.
             for (facts, node) in facts.iter_mut().zip(nodes.iter()) {
                 facts.down_after = node.down_after();
             }
@@ -224,7 +225,8 @@ async fn query_servers<R: Runtime>(
     deadline: Instant,
     on_connected: &impl Fn(),
 ) -> Result<Vec<ServerReport>, Cause> {
-    let explain = |cause| node.explain_query_timeout(None, cause);
+    let no_key = None;
+    let explain = |cause| node.explain_query_timeout(no_key, cause);
 
     let find_primaries = within(runtime, deadline, node.primaries());
     let primaries = node.diagnose_tls(runtime, deadline, find_primaries).await;
@@ -240,7 +242,8 @@ async fn query_servers<R: Runtime>(
         });
         let mut server = node.diagnose_tls(runtime, deadline, query).await;
 
-        // The reply came from one shard, but the node of a cluster reaches all of them.
+        // `shard` reports a server through which some keys cannot be reached. Each primary of a
+        // cluster looks like that, but the node of the cluster reaches all of them.
         if node.is_cluster()
             && let Ok(server) = &mut server
         {
@@ -500,7 +503,11 @@ fn failed(operation: Operation, error: Error) -> Tried {
         Some(Outcome::Fault(Fault::NotExecuted(cause) | Fault::Unknown(cause))) => {
             Tried::Failed(operation, cause)
         }
-        _ => Tried::Failed(operation, Cause::new(CauseKind::Timeout)),
+        // The node has not replied in time: it was silent, or its reply came too late to count.
+        // A timely `No` to an extension or a release is `Error::LockLost`, which returns above.
+        Some(Outcome::Silent { .. } | Outcome::NotAwaited | Outcome::Yes | Outcome::No) | None => {
+            Tried::Failed(operation, Cause::new(CauseKind::Timeout))
+        }
     }
 }
 

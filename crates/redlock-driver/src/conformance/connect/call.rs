@@ -1,4 +1,7 @@
 //! Checks of `call`.
+//!
+//! `must` fails a check at once. After a failed `should` it is tried again, because a busy machine
+//! may be the cause.
 
 use std::future::ready;
 use std::task::{Context, Poll, Waker};
@@ -28,8 +31,8 @@ pub(super) async fn keeps_order<R: Connect>(bench: ConnectBench<R>) -> Outcome {
 
     let mut expected = 0;
     for _ in 0..3 {
-        // More than 50, the usual size of a buffer, and less than the 128 steps that tokio lets a
-        // task take at once.
+        // The 60 calls are more than 50, the usual size of a buffer. They are fewer than the 128
+        // steps that tokio allows a task after a yield, so tokio puts off none of the first polls.
         yield_now().await;
         let mut calls = Vec::new();
         for _ in 0..60 {

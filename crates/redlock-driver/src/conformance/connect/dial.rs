@@ -1,4 +1,7 @@
 //! Checks of `connect`.
+//!
+//! `must` fails a check at once. After a failed `should` it is tried again, because a busy machine
+//! may be the cause.
 
 use std::io::{self, Read as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};

@@ -1,4 +1,7 @@
 //! Checks that a lease works at the server.
+//!
+//! `must` fails a check at once. After a failed `should` it is tried again, because a busy machine
+//! may be the cause.
 
 use redis::{Value, cmd};
 use redlock_core::{Config, Error};

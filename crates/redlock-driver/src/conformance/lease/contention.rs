@@ -1,4 +1,7 @@
 //! Checks of several callers that want one lease.
+//!
+//! `must` fails a check at once. After a failed `should` it is tried again, because a busy machine
+//! may be the cause.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

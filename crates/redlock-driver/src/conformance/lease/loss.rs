@@ -1,4 +1,7 @@
 //! Checks of leases that end before they are released.
+//!
+//! `must` fails a check at once. After a failed `should` it is tried again, because a busy machine
+//! may be the cause.
 
 use std::future::pending;
 use std::sync::Arc;

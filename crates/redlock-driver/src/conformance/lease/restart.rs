@@ -1,4 +1,7 @@
 //! Checks of nodes that go down and come back.
+//!
+//! `must` fails a check at once. After a failed `should` it is tried again, because a busy machine
+//! may be the cause.
 
 use futures_util::future::join;
 use redlock_core::{Error, LockLost, LossReason};

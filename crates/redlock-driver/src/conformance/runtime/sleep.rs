@@ -1,4 +1,7 @@
 //! Checks of `sleep_until`.
+//!
+//! `must` fails a check at once. After a failed `should` it is tried again, because a busy machine
+//! may be the cause.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};

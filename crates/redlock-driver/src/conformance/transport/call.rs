@@ -1,4 +1,7 @@
 //! Checks of `send`.
+//!
+//! `must` fails a check at once. After a failed `should` it is tried again, because a busy machine
+//! may be the cause. `Vote::Yes(None)` is a success without a fencing token.
 
 use std::task::{Context, Waker};
 
@@ -146,7 +149,7 @@ async fn acquire_and_release<R: Runtime, T: Transport>(bench: &TransportBench<R,
     let key = key()?;
     let ours = token()?;
     let theirs = token()?;
-    for (intent, yes) in [
+    for (intent, must_succeed) in [
         (set(ours, LONG)?, true),
         (set(theirs, LONG)?, false),
         (extend(ours, LONG)?, true),
@@ -157,7 +160,7 @@ async fn acquire_and_release<R: Runtime, T: Transport>(bench: &TransportBench<R,
         let vote = bench.vote(&key, intent).await?;
         let is_granted = vote != Vote::No;
         must(
-            is_granted == yes,
+            is_granted == must_succeed,
             format_args!("among many commands, {name} got the reply {vote:?}"),
         )?;
     }

@@ -1,4 +1,7 @@
 //! Checks of `send_delayed_release`. They pass if the transport has no such step.
+//!
+//! `must` fails a check at once. After a failed `should` it is tried again, because a busy machine
+//! may be the cause. `Vote::Yes(None)` is a success without a fencing token.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! Checks of `send_with_extras`. They pass if the transport does not support extras.
+//!
+//! `must` fails a check at once. After a failed `should` it is tried again, because a busy machine
+//! may be the cause.
 
 use std::sync::Arc;
 
@@ -144,7 +147,8 @@ pub(super) async fn locks_several_keys<R: Runtime, T: Transport>(
         }
     }
 
-    // A shorter ttl shows soon whether an extension has reached both keys.
+    // An extension to a short ttl shows soon whether it has reached both keys: another token can
+    // then acquire them. Each of these steps must succeed (`true`).
     let (ttl, wait) = bench.short_ttl();
     expect(&bench, both, set(ours, LONG)?, true, "two free keys").await?;
     expect(

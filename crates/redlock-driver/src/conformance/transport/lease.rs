@@ -1,4 +1,7 @@
 //! Checks that a lease works on the transport.
+//!
+//! `must` fails a check at once. After a failed `should` it is tried again, because a busy machine
+//! may be the cause. `Vote::Yes(None)` is a success without a fencing token.
 
 use std::future::Future;
 use std::sync::Arc;

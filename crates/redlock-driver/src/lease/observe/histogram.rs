@@ -154,6 +154,7 @@ impl Stopwatch {
             Event::Lost { .. } | Event::Released(_) | Event::ReleaseFailed(_) => {
                 self.stop(now, &times.held)
             }
+            // The other events, such as renewals, end neither the wait nor the lease.
             _ => None,
         }
     }

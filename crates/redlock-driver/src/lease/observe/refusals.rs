@@ -64,9 +64,12 @@ enum RefusalKind {
 impl Refusal {
     /// Returns whether this reply shows that the refusal is over.
     fn ends_with(&self, asked: Asked, reply: &Reply) -> bool {
-        // Only a command that writes is confirmed by replicas.
+        // If replicas have failed to confirm, only a command that has written shows that they do
+        // again. A reply without a write needs no confirmation.
         let needs_write = self.cause.kind() == CauseKind::NotReplicated;
 
+        // The script of a trial sets and deletes a key, so it ends each kind of refusal. Only a
+        // reply of 1 shows that it has written.
         if let (Asked::Trial, Reply::Int(deleted)) = (asked, reply) {
             return *deleted == 1 || !needs_write;
         }
@@ -78,13 +81,16 @@ impl Refusal {
             RefusalKind::Acquire => match (asked, reply) {
                 (Asked::Set, Reply::Ok) => true,
                 (Asked::Other(Role::Acquire), Reply::Ok | Reply::Text(_) | Reply::Int(1..)) => true,
-                // A server checks its state before it runs a `SET`. A script may find the key taken
-                // before its first write.
+                // A server that refuses writes rejects a `SET` before it reads the key, so even
+                // "taken" shows that it accepts them. That is not true of a script, which may find
+                // the key taken before its first write.
                 (Asked::Set, Reply::Nil) => !needs_write,
-                // A full server still renews leases.
+                // A renewal shows that writes work and are confirmed. It ends no other refusal,
+                // because a server that is out of memory still renews leases.
                 (Asked::Other(Role::Extend), Reply::Int(1)) => {
                     needs_write || has_code(&self.cause, &NO_WRITES)
                 }
+                // No other reply shows that an acquire would be accepted.
                 _ => false,
             },
         }
@@ -145,6 +151,8 @@ impl Refusals {
         reply: &Result<Reply, Fault>,
     ) {
         if let Some(cause) = refusal(asked, reply) {
+            // A user may have the permission to set keys, but not to delete them. All other causes
+            // prevent acquires too.
             let releases = matches!(asked, Asked::Delete | Asked::Trial);
             let kind = if releases && is_forbidden(&cause) {
                 RefusalKind::Release
@@ -185,6 +193,8 @@ impl Refusals {
             Ok(_) => Cause::new(CauseKind::UnexpectedReply),
             Err(fault) => fault.cause().clone(),
         };
+        // The script of a trial follows a `SET` that was accepted, so its error means that releases
+        // fail. But an error about the key would fail an acquire too.
         let kind = if reply.is_err() {
             RefusalKind::NoReply
         } else if asked == Asked::Trial && !is_about_key(&cause) {
@@ -340,7 +350,8 @@ fn refusal(asked: Asked, reply: &Result<Reply, Fault>) -> Option<Cause> {
     let is_refusal = match cause.kind() {
         CauseKind::NoScripts => true,
         CauseKind::NotReplicated => !matches!(asked, Asked::Delete | Asked::Other(Role::Release)),
-        // Only some locks need the other commands, so the node may still grant plain leases.
+        // A missing permission counts only for the commands that each lease needs. Without one for
+        // the others, the node may still grant plain leases.
         _ if is_forbidden(&cause) => !matches!(asked, Asked::Other(_)),
         _ => has_code(&cause, &NO_WRITES) || has_code(&cause, &["OOM"]),
     };

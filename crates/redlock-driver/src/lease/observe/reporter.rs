@@ -15,6 +15,9 @@ pub(crate) struct EventReporter {
 
 impl EventReporter {
     /// Queues an event for the listener, unless it would be a second closing event.
+    ///
+    /// A lease that was acquired gets exactly one *closing* event, so that a listener can count the
+    /// leases that are held.
     pub(crate) fn report(&mut self, queue: &EventQueue, resource: &Arc<str>, event: &Event) {
         match event {
             Event::Acquired { .. } => {
@@ -25,11 +28,13 @@ impl EventReporter {
             | Event::Released(ReleaseOutcome::Released)
             | Event::ReleaseFailed(_)
             | Event::HandedOver => self.close(queue, resource, event),
-            // This outcome also follows `Lost`, so a listener cannot count it as an end.
+            // This outcome may follow `Lost`, so it is no closing event itself. If the loss shows
+            // only here, `LostAtRelease` closes the lease first.
             Event::Released(ReleaseOutcome::AlreadyExpired) => {
                 self.close(queue, resource, &Event::LostAtRelease);
                 queue.push(resource, event);
             }
+            // The other events neither begin nor end a lease.
             _ => queue.push(resource, event),
         }
     }

@@ -160,6 +160,7 @@ impl QueueCounters {
             (QueueScript::Claim, Reply::Array(_)) => &self.claimed,
             (QueueScript::Complete, Reply::Int(1..)) => &self.completed,
             (QueueScript::GiveBack, Reply::Int(1..)) => &self.given_back,
+            // The script has changed no item, or has no counter.
             _ => return,
         };
         counter.fetch_add(1, Ordering::Relaxed);
@@ -176,7 +177,8 @@ impl QueueCounters {
             Event::Lost {
                 reason: LossReason::Closed,
             } => None,
-            // A claim that was lost may be released later. Its stopwatch has stopped by then.
+            // A claim that was lost may be released later, and then has both events. The first
+            // stops its stopwatch, so that the loss is counted once.
             Event::Lost { .. } | Event::Released(ReleaseOutcome::AlreadyExpired)
                 if stopwatch.is_running() =>
             {
@@ -212,8 +214,9 @@ impl Counters {
 
         let counter = match event {
             Event::Acquired { .. } => &self.acquired,
-            // A call that finds the nodes unreachable may be repeated during a failover. So
-            // `count_failed_call` counts it, when it ends.
+            // A call that finds the nodes unreachable may be repeated during a failover, so
+            // `count_failed_call` counts it once, when it ends. `is_counted` tells such a call from
+            // one lease of a call for several, which is counted here.
             Event::AcquireFailed(failure) if stopwatch.is_counted() && failure.is_unreachable() => {
                 return;
             }

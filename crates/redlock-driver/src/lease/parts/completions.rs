@@ -148,12 +148,15 @@ impl Completions {
             }
             Event::Released(ReleaseOutcome::Released) => (Operation::Release, Ok(())),
             Event::Released(ReleaseOutcome::AlreadyExpired) => {
+                // If no loss was reported before, the nodes have just replied that they lack our
+                // token.
                 let reason = self.loss.unwrap_or(LossReason::Refused);
                 (Operation::Release, Err(LockLost { reason }.into()))
             }
             Event::ReleaseFailed(quorum) => {
                 (Operation::Release, Err(Error::NotReleased(quorum.clone())))
             }
+            // No future waits for the other events, such as renewals and single attempts.
             _ => return None,
         };
 
@@ -167,7 +170,8 @@ impl Completions {
         Some(Notification::Completed(waker))
     }
 
-    /// Ends all operations without a result.
+    /// Ends all operations without a result. Returns the notifications for their futures and for
+    /// the signal of a loss, which the caller sends outside the lock.
     pub(crate) fn cancel_all(&mut self) -> [Option<Notification>; 4] {
         let cancel = |completion: &mut Completion| {
             let Completion::Pending(waker) = completion else {

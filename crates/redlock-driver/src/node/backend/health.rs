@@ -67,6 +67,8 @@ impl Observer {
         requests.last_number = number;
         requests.due.insert(number, due);
 
+        // The last attempt of a wait may have very little time. Its timeout says nothing about the
+        // node.
         let is_short = deadline.saturating_since(now) < reply_timeout / 2;
         Some(Expected {
             observer: Arc::clone(self),
@@ -116,6 +118,8 @@ impl Observer {
                 CauseKind::NoScripts | CauseKind::NotCounted | CauseKind::NotReplicated => {
                     self.tracker.on_connected(now)
                 }
+                // The server has not replied. The outage began when the reply was due, at the
+                // latest.
                 _ => self.tracker.on_down(now.min(due), fault.cause().clone()),
             },
         }

@@ -50,6 +50,9 @@ impl<R: Runtime> InMemory<R> {
     }
 
     /// Fails if the restart guard does not allow the request yet.
+    ///
+    /// A server that has restarted may have lost keys, so the guard keeps it in *quarantine* until
+    /// they would have expired. The number of its restarts stands for the run id of a real server.
     fn check_guard(&self, request: &Request) -> Result<(), Fault> {
         let Some(guard) = self.restart_guard else {
             return Ok(());

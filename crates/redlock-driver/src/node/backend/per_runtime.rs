@@ -168,6 +168,7 @@ impl<R: Runtime, C: Connect> PerRuntime<R, C> {
 
         let here: RuntimeId = Arc::new(here);
         let index = state.assign(Arc::clone(&here), &self.new_connection);
+        // This lets `send` recognize the runtime of the first instance without the lock.
         if index == 0 {
             self.first_runtime.get_or_init(|| here);
         }
@@ -260,6 +261,7 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
         // A claim of a queue may end outside of any runtime. Its own runtime has to send that
         // script, because the others may not be running.
         let is_script_without_runtime = request.is_script() && self.runtime.here().is_none();
+        // The request goes back to the lease, which sends it again from a task of its runtime.
         if is_script_without_runtime && lock(&self.state).instances.len() > 1 {
             return Err(request.into());
         }

@@ -200,7 +200,10 @@ impl Address {
                 sentinels,
                 primary,
             } => {
-                let sentinels = sentinels.into_iter().map(|client| server(client, None));
+                let no_provider = None;
+                let sentinels = sentinels
+                    .into_iter()
+                    .map(|client| server(client, no_provider));
                 let sentinels = sentinels.collect::<Result<_, _>>()?;
                 let primary = with_login(primary)?;
                 // The login of a URL is for its sentinels too.

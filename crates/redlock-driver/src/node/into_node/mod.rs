@@ -129,7 +129,12 @@ impl Node {
             Target::Server(server) => (node_name(server.client()), server.into()),
             Target::Sentinel(sentinels) => (sentinels.name(), Endpoint::Sentinel(sentinels)),
             Target::Cluster(members) => {
-                (members.name(), Endpoint::Cluster(Arc::new(members), None))
+                // The node stands for the whole cluster, and not for one of its primaries.
+                let primary = None;
+                (
+                    members.name(),
+                    Endpoint::Cluster(Arc::new(members), primary),
+                )
             }
         };
 

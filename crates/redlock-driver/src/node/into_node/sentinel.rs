@@ -57,7 +57,15 @@ impl SentinelNode {
             .into_iter()
             .map(Address::server)
             .collect::<Result<_, _>>()?;
-        Sentinels::new(&self.service, sentinels, self.primary.server()?, false)
+
+        // Each sentinel has the login of its own address.
+        let shares_login = false;
+        Sentinels::new(
+            &self.service,
+            sentinels,
+            self.primary.server()?,
+            shares_login,
+        )
     }
 }
 

@@ -122,7 +122,8 @@ impl MemoryServer {
         command: &Request,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<R> {
         let mut pending = Pending::new(Arc::clone(&self.shared), runtime.clone(), command);
-        // A read goes through the simulated network as a command that changes nothing.
+        // The simulated network has no reads. So a read goes through it as a command that changes
+        // nothing, to get its delays and faults, and the value is read when that has its reply.
         let read = command
             .is_read()
             .then(|| (self.clone(), Arc::clone(&command.key)));

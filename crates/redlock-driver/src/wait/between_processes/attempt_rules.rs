@@ -269,7 +269,8 @@ impl WaitMachine {
                     self.back_off_after_late_reply(now);
                 }
             }
-            // When a line ends, all its waiters come here at the same time.
+            // When a line ends, all its waiters come here at the same time. A random backoff keeps
+            // them from all asking at once.
             WaitStage::Behind(_) => self.back_off(now, self.max_backoff()),
             WaitStage::Outside | WaitStage::Next(_) | WaitStage::First => self.backoff_until = None,
         }
@@ -300,13 +301,18 @@ impl WaitMachine {
         }
 
         match self.stage {
+            // The caller keeps its place, and waits for the line to move.
             WaitStage::Behind(_) => {}
             WaitStage::Next(_) | WaitStage::First => self.on_failed_as_first(),
             WaitStage::Outside | WaitStage::Joining if votes.is_refused => {
                 self.on_refused_without_place(now, votes.granted);
             }
+            // Too few nodes gave a usable reply. The caller goes on waiting for its place.
             WaitStage::Joining => {}
             WaitStage::Outside => {
+                // If replies are late while others want the key, their attempts may be the cause,
+                // and a backoff relieves the nodes. A caller that a release has woken does not back
+                // off, because the key may be free.
                 let waiters_may_overload = votes.is_late && self.has_met_others;
                 if waiters_may_overload && !self.was_woken {
                     self.back_off_after_late_reply(now);
@@ -415,7 +421,8 @@ impl Votes {
             _ => false,
         });
 
-        // With more than 64 nodes, several share a bit.
+        // One bit for each node that said yes, so that two attempts can be compared. With more than
+        // 64 nodes, several share a bit.
         let mut granted = 0_u64;
         for outcome in outcomes() {
             granted = granted.rotate_left(1) | u64::from(*outcome == Outcome::Yes);

@@ -223,6 +223,9 @@ impl SeriesShard {
 
 impl Series {
     /// Takes the next caller, and returns how it lets others go first, if it does.
+    ///
+    /// A series restarts whenever others get a full chance. The `None` in those calls forgets the
+    /// contention, which the next wait reports again if it lasts.
     fn on_caller(
         &mut self,
         id: SeriesId,

@@ -32,6 +32,8 @@ impl<R: Runtime> IdleWaiter<R> {
     /// `is_empty` is false if the last claim has failed. `due` is when the next item can be
     /// claimed.
     pub async fn wait(&mut self, is_empty: bool, due: Option<Instant>, end: Instant) {
+        // The waiter is made for locks, so an empty queue is passed as a lock that is taken. There
+        // is one node, which has granted nothing.
         self.waiter.on_attempt_failed(Votes {
             is_refused: is_empty,
             is_late: false,
@@ -56,6 +58,8 @@ impl<R: Runtime> IdleWaiter<R> {
                 return;
             }
 
+            // The worker claims again after its `retry_delay`, or later if the waiter advises that
+            // because it expects to be woken.
             wake_at = advice.skip_until.max(retry_at).min(end);
             // An item that becomes due is for the first worker in the line.
             if let Some(due) = due

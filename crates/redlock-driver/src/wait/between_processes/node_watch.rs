@@ -118,8 +118,12 @@ impl NodeWatch {
             return true;
         };
 
+        // A node reports that a key has changed, but not how. As a rule that is a release, so it
+        // wakes the caller at once. But a value that was read twice shows a holder that renews, so
+        // its changes wake the caller only if the next read finds the key free.
         let holder_renews = is_unchanged || self.earlier_read == Some(read);
-        // A key of ours is left from a failed attempt and about to be deleted.
+        // The same goes for a key of ours, which is left from a failed attempt: its deletion is not
+        // the release of the holder.
         let is_ours = holder.manager() == our_manager;
         self.status = if holder_renews || is_ours {
             KeyStatus::TakenUntilRead

@@ -149,23 +149,27 @@ impl ReleaseWatch {
         self.watches.clear();
     }
 
-    /// Watches the node of the line after the line has moved. Is ready if the key may have been
-    /// released, or that node cannot tell.
+    /// Watches the node of the line after the line has moved, and made the caller its first.
+    ///
+    /// Is ready when the caller should make an attempt: if the key may have been released, or if
+    /// this node would not report the release. A failed attempt shows which nodes to watch instead.
     pub(super) fn poll_line(&mut self, node: NodeId, cx: &mut Context<'_>) -> Poll<()> {
         if self.poll_node(node, cx).is_ready() {
             return Poll::Ready(());
         }
 
-        // If this node still has the same key, the holders change at the other nodes only.
+        // The line has moved, so the lease should have a new holder. If this node still has the
+        // value from before, that key is stale, and the holder has its majority at other nodes. Its
+        // release would change nothing here, so waiting for this node is useless.
         let remembered = self.remembered;
         let watch = self.watch_at(node);
-        let has_same_key = watch.is_taken() && watch.last_read() == remembered;
-        if has_same_key || !watch.is_available() {
+        let has_stale_key = watch.is_taken() && watch.last_read() == remembered;
+        if has_stale_key || !watch.is_available() {
             return Poll::Ready(());
         }
 
-        // If the line has moved before the first read, that comparison is not possible. So a second
-        // node is watched.
+        // If the line has moved before the first read, a stale key cannot be recognized. So a
+        // second node is watched too, which can report the release if this one does not.
         if remembered.is_none()
             && let Some(second) = self.node_after(node)
         {

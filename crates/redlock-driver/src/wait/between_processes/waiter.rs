@@ -3,6 +3,8 @@
 //!
 //! A *hint* names a node at which the key may have been released. With hints from enough nodes, a
 //! lease ends its pause and makes the next attempt.
+//!
+//! The callers of one manager take turns for a key, and the one whose turn it is has the *permit*.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -186,6 +188,7 @@ impl<R: Runtime> Waiter<R> {
     /// Ends the pause of the machine, and returns the advice that passes the hints on.
     fn on_hints(&mut self, hints: Vec<NodeId>, refused: &[NodeId]) -> Advice {
         let step = self.machine.step(self.runtime.now());
+        // The callers that a release wakes compete for one lease. A queue may have items for all.
         let is_race = !self.watch.watches_queue();
         self.machine.on_woken(is_race);
 
@@ -193,6 +196,7 @@ impl<R: Runtime> Waiter<R> {
         // a release, the next read of the key causes another one.
         let was_held = self.watch.was_held(|node| match step {
             WaitStep::WatchRefusals => refused.contains(node),
+            // The other steps do not choose their nodes by `refused`, so each watch counts.
             _ => true,
         });
         let is_taken = if was_held { None } else { Some(false) };
@@ -225,6 +229,8 @@ impl<R: Runtime> Waiter<R> {
     }
 
     /// Carries out the steps of the machine until there are hints.
+    ///
+    /// To make the caller ask at once, it returns a hint for every node.
     fn poll_hints(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Vec<NodeId>> {
         loop {
             let step = self.machine.step(self.runtime.now());
@@ -349,6 +355,7 @@ impl<R: Runtime> Waiter<R> {
         });
         ready!(self.poll_sleep(next_at, cx));
 
+        // Waiting again for as long as the key has been free doubles the interval.
         let interval = next_at.saturating_since(first_at).min(MAX_HINT_INTERVAL);
         self.repeat = Some(RepeatedHint {
             first_at,

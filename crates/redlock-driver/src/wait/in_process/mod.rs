@@ -128,6 +128,8 @@ impl PermitGate {
             return Ok((turn, Duration::ZERO));
         }
 
+        // A caller that cannot wait asks the nodes without a permit. That is safe, because only the
+        // nodes decide who gets the lease.
         if mode.max_permit_wait(spec.config()).is_zero() {
             return Ok((Turn::default(), Duration::ZERO));
         }
@@ -225,6 +227,7 @@ impl PermitGate {
 
         match select(pin!(wait), pin!(limit)).await {
             Either::Left((output, _)) => output,
+            // There are no more reservations to end.
             Either::Right(((), wait)) => wait.await,
         }
     }
@@ -256,9 +259,12 @@ impl PermitGate {
                 }
                 Either::Left((None, _)) => return,
                 Either::Right(_) => {
+                    // Dropping `_woken` wakes the callers that the reservation has held up, outside
+                    // the lock.
                     let _woken = lock(&self.permits).end_reservation(number);
                     reserved_until = None;
-                    on_change(false);
+                    let has_turn = false;
+                    on_change(has_turn);
                 }
             }
         }

@@ -159,6 +159,7 @@ impl Permits {
         }
 
         if !is_free {
+            // A new caller has no waker yet and frees nothing, so there is no task to wake.
             self.grant_or_enqueue(number, &mut WakeOnDrop::default());
         }
         (number, is_free)
@@ -170,6 +171,9 @@ impl Permits {
     }
 
     /// Passes on all permits of a caller but that of the resource which the nodes have refused.
+    ///
+    /// `taken` is the index of that resource. While the caller waits for it, other callers can use
+    /// the rest. Returns the wakers of the callers whose state has changed.
     pub(super) fn on_refused(&mut self, number: u64, taken: usize) -> WakeOnDrop {
         let mut woken = WakeOnDrop::default();
         let Some(caller) = self.find(number) else {
@@ -311,8 +315,8 @@ impl Permits {
         ready.min()
     }
 
-    /// Gives a caller that waits nowhere its permits, or lets it wait at the first resource that is
-    /// in use.
+    /// Gives a caller the permits that it wants, or lets it wait at the first of their resources
+    /// that is in use. The caller must not be in the `waiting` set of any resource.
     fn grant_or_enqueue(&mut self, number: u64, woken: &mut WakeOnDrop) {
         let Some(caller) = self.callers.get_mut(&number) else {
             return;
@@ -323,6 +327,7 @@ impl Permits {
             resource.is_some_and(|resource| !resource.is_free_for(number))
         });
 
+        // `waits_at` still tells whether the caller has waited up to this call.
         let ends_wait = caller.waits_at.is_some() && first_in_use.is_none();
         caller.unseen = Some(if ends_wait {
             CallerEvent::Granted

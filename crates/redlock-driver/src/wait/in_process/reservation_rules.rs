@@ -90,8 +90,9 @@ impl Reservation {
             .iter()
             .filter(|(index, _)| self.is_reserved(**index));
 
-        // Callers of two managers may each reserve what the other waits for. One of them then waits
-        // for an earlier name than it reserves, and must give way soon.
+        // Callers of two managers may each reserve what the other waits for, and then one must give
+        // way. Resources are sorted by name, so exactly one of them reserves a later resource than
+        // it awaits. That one gets the short time, and the other the long one.
         let durations = reserved.map(|(&index, &wait)| {
             if index < awaited {
                 wait.saturating_mul(4)

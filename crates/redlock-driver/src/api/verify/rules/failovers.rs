@@ -10,11 +10,12 @@ use crate::api::verify::finding::{Finding, FindingKind, Severity};
 /// Warns of replicas that lack locks, and of failovers that take longer than a lease lasts.
 pub(super) fn check(node: &NodeFacts, config: &Config, findings: &mut Vec<Finding>) {
     let ttl = config.ttl().as_duration();
-    // An outage may begin just before a renewal, which comes after a third of the ttl.
+    // An outage may begin just before a renewal, when two thirds of the ttl are left.
     let outlasts = |outage: Duration| outage.saturating_add(RECOVERY) > ttl / 3 * 2;
 
-    // `CLUSTER FAILOVER` waits for its replica, and without sentinels or `replicas` a replica is a
-    // backup.
+    // A replica that lags matters only if sentinels may promote it, or writes wait for it.
+    // Otherwise it is a backup, or is in a cluster, whose `CLUSTER FAILOVER` lets it catch up. Only
+    // a node with sentinels has their setting `down_after`.
     let has_sentinels = node.down_after.is_some();
     let relies_on_replicas = has_sentinels || config.replicas() > 0;
 

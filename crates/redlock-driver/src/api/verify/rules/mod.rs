@@ -73,6 +73,7 @@ fn check_transport(node: &NodeFacts, tried: &Tried, config: &Config, findings: &
             }),
             // The sentinels have not replied, and the node is reported as unreachable.
             _ if cause.kind() == CauseKind::Timeout => {}
+            // For a Redis server, the check asks its sentinels and replicas.
             _ => warn(FindingKind::MissesFailovers {
                 cause: cause.clone(),
             }),
@@ -190,6 +191,7 @@ type NamedServer<'a> = (&'a Arc<str>, &'a ServerFacts);
 
 /// Finds nodes that are one server, by its run id.
 fn check_same_server(servers: &[NamedServer<'_>], findings: &mut Vec<Finding>) {
+    // Each start of a server has its own random run id. A server without one cannot be compared.
     let mut by_run: BTreeMap<&str, Vec<Arc<str>>> = BTreeMap::new();
     for (name, server) in servers {
         if !server.run_id.is_empty() {
@@ -233,6 +235,7 @@ fn check_same_cluster(servers: &[NamedServer<'_>], findings: &mut Vec<Finding>) 
 
 /// Warns if the slowest and the fastest clock differ by more than the drift allows for.
 fn check_clocks(servers: &[NamedServer<'_>], config: &Config, findings: &mut Vec<Finding>) {
+    // `clock` is the offset of a server's clock from ours. It is zero if it could not be read.
     let with_clock = servers.iter().filter(|(_, server)| !server.clock.is_zero());
     let Some((slow_name, slow)) = with_clock.clone().min_by_key(|(_, server)| server.clock) else {
         return;

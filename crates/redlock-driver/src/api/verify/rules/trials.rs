@@ -17,6 +17,8 @@ pub(super) fn check_leases(
     config: &Config,
     findings: &mut Vec<Finding>,
 ) {
+    // An error about the key of the trial, such as a missing permission, does not show that the
+    // node refuses other keys.
     let failed = |tried: &&Tried| match tried {
         Tried::Failed(Operation::Acquire, cause) => !is_about_key(cause),
         _ => false,
@@ -51,12 +53,14 @@ pub(super) fn check_leases(
 
         let (operation, cause) = match tried {
             Tried::Held => continue,
-            // See `shared_keys`.
+            // The key is random, so the trial at another node has set it. `shared_keys` reports
+            // that.
             Tried::Taken if nodes.len() > 1 => continue,
             Tried::Taken => (Operation::Acquire, taken_by_itself()),
             Tried::Failed(operation, cause) => (*operation, cause.clone()),
         };
 
+        // If the facts of the server explain the failure, they have a finding of their own.
         if let Ok(Some(server)) = &node.server
             && explains(server, &cause)
         {

@@ -55,6 +55,7 @@ impl Lines {
             avoid_until: Mutex::default(),
         };
         let mut nodes: Vec<_> = (0..=u8::MAX).zip(nodes).map(new).collect();
+        // All managers must choose the same node for a line, in whatever order they list the nodes.
         nodes.sort_by(|one, other| one.node.name().cmp(other.node.name()));
 
         Arc::new(Self {

@@ -90,8 +90,10 @@ impl<R: Runtime> ScriptPlace<R> {
         let result = self.stay(positions, &mut late).await;
 
         let has_left = match self.number() {
+            // The place never got a number, so there is none to give up.
             None => true,
             Some(number) if result.is_ok() => self.leave(number).await.is_ok(),
+            // The node has just failed, so the caller does not wait for another call to it.
             Some(_) => false,
         };
         if !has_left || late.is_some() {
@@ -117,6 +119,7 @@ impl<R: Runtime> ScriptPlace<R> {
             Either::Left((None, leave_known)) => return leave_known.await,
             // The place in the reply has replaced the known one.
             Either::Left((Some(reply), _)) => Some(reply),
+            // The known place is gone, but the late call may still make a new one.
             Either::Right(((), late_reply)) => late_reply.await,
         };
 
@@ -166,6 +169,7 @@ impl<R: Runtime> ScriptPlace<R> {
                 watch = self.watch(number);
             }
 
+            // A renewal also tells whether the resource is free, in case its watch has missed that.
             if self.rank != Some(reply.rank) {
                 self.report(reply.rank, positions);
             } else if reply.is_free {
@@ -390,7 +394,7 @@ fn line_key(resource: &str, is_cluster: bool) -> String {
     if is_cluster && has_empty_tag {
         // If the first braces of a key are empty, a Cluster ignores all later tags. So a tag goes
         // before them.
-        return line_key(&resource.replacen('{', "{line}{", 1), true);
+        return line_key(&resource.replacen('{', "{line}{", 1), is_cluster);
     }
 
     // A name with braces cannot be a hash tag itself.

@@ -77,6 +77,7 @@ impl Search {
     /// different orders.
     pub(super) fn new(size: usize, seed: u64, retry_delay: Duration) -> Self {
         let position = seed as usize % size;
+        // A stride that has no common divisor with `size` visits each resource once in a round.
         let min_stride = (seed >> 32) as usize % size;
         let stride = (min_stride..size)
             .find(|stride| gcd(*stride, size) == 1)
@@ -167,7 +168,9 @@ impl Search {
             AttemptResult::Cancelled => {
                 self.again.insert(candidate.index);
             }
+            // This manager has won the race for a free resource, so it reacts sooner to the next.
             AttemptResult::Acquired if candidate.is_reported => self.backoff /= 2,
+            // The scan has found a free resource, so there may be more.
             AttemptResult::Acquired => self.add_budget(SCAN_AFTER_SUCCESS),
             AttemptResult::Failed(failure) => self.on_failure(candidate, failure),
             AttemptResult::Unreachable(failure) => {
@@ -180,6 +183,8 @@ impl Search {
             self.has_paused = true;
         }
 
+        // Callers past their deadline (*overdue* ones) give up only when the pool has been
+        // searched, or cannot be.
         let ends_round = self.results.is_multiple_of(self.size);
         if self.has_paused || self.is_unreachable || ends_round {
             woken.extend(std::mem::take(&mut self.overdue).into_values());

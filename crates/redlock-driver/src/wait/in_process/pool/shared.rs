@@ -117,6 +117,7 @@ impl SharedSearch {
     /// Assigns a resource to a caller without an attempt, or else wakes it when it is its turn. The
     /// first caller that has to wait starts the task.
     pub(super) fn poll_step(&self, number: u64, cx: &Context<'_>) -> Result<CallerStep, Error> {
+        // Declared here, so that it is dropped after the lock is released.
         let mut old_waker = None;
         self.change(|state, _| {
             if state.is_closed {
@@ -124,6 +125,7 @@ impl SharedSearch {
             }
 
             if let Some(candidate) = state.search.take_candidate(number) {
+                // The caller has an attempt, so `None` removes it from the idle ones.
                 old_waker = state.search.set_idle(number, None);
                 return Ok(CallerStep::Try(candidate));
             }

@@ -100,6 +100,7 @@ impl Pool {
 
             match self.search.poll_phase(&mut leases, cx) {
                 PoolPhase::Closed => return Poll::Ready(()),
+                // The first scan may serve all callers, so watches are not worth their cost yet.
                 PoolPhase::FirstScan => {}
                 PoolPhase::Waiting => {
                     watches.extend(to_watch.drain(..).map(|index| self.watch(runtime, index)));
