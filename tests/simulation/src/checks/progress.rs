@@ -5,6 +5,7 @@ use redlock_core::Token;
 use super::call::{Call, LockKind, Mode};
 use crate::choices::{Millis, millis};
 use crate::world::history::{Role, Short};
+use crate::world::sentinel::SENTINELS;
 use crate::world::state::State;
 
 impl State {
@@ -33,7 +34,23 @@ impl State {
         let since = last_reply
             .filter(|at| *at >= begun)
             .map_or(0, |at| at - begun + timeout / 10);
-        self.check_duration(client, "close", begun, since + timeout);
+        let bound = self.with_wait_for_leader(client, begun, since + timeout);
+        self.check_duration(client, "close", begun, bound);
+    }
+
+    /// Returns the limit of a call that usually ends within `bound`. If the primary fails while a
+    /// sentinel is missing, the call begins again for 3 s, as in a failover that this one leads.
+    fn with_wait_for_leader(&self, client: usize, begun: Millis, bound: Millis) -> Millis {
+        if self.scenario.sentinels.is_none() {
+            return bound;
+        }
+
+        let has_fault = |server: usize| self.faulty_until[client][server] > begun;
+        if has_fault(0) && SENTINELS.into_iter().any(has_fault) {
+            bound + 3_000 + bound
+        } else {
+            bound
+        }
     }
 
     /// Checks an acquire that has just ended.
@@ -54,12 +71,11 @@ impl State {
             _ => 1,
         };
         let more = more + split_votes * 6 * attempt;
-        self.check_duration(
-            call.client,
-            "acquire",
-            call.begun,
-            more + acquire_bound(call, attempt),
-        );
+        let mut bound = more + acquire_bound(call, attempt);
+        if matches!(call.mode, Mode::Acquire | Mode::Run) {
+            bound = self.with_wait_for_leader(call.client, call.begun, bound);
+        }
+        self.check_duration(call.client, "acquire", call.begun, bound);
     }
 
     /// Checks that the acquire of a lease has gone to each node that the client can reach. Call it before the release.

@@ -43,6 +43,8 @@ pub(crate) struct State {
     pub(crate) is_operating: bool,
     /// Until when a failover or a blocked client can keep a call from ending.
     pub(crate) delayed_until: Millis,
+    /// For each client and server, until when a fault of that very server can explain a failure.
+    pub(crate) faulty_until: Vec<Vec<Millis>>,
     /// For each client, until when its tasks do not run.
     pub(super) blocked_until: Vec<Millis>,
     pub(crate) links: Vec<Link>,
@@ -143,6 +145,7 @@ impl State {
             replicas: Replicas::default(),
             is_operating: false,
             delayed_until: 0,
+            faulty_until: vec![vec![0; servers]; scenario.clients.len()],
             blocked_until: vec![0; scenario.clients.len()],
             clusters: (0..clusters).map(|_| Cluster::default()).collect(),
             backlog: Backlog::default(),
@@ -268,6 +271,11 @@ impl State {
     }
 
     pub(super) fn disturb(&mut self, client: usize, node: usize, until: Millis) {
+        let recovered_at = until + RECOVERY + self.scenario.timeout;
+        if let Some(known) = self.faulty_until[client].get_mut(node) {
+            *known = recovered_at.max(*known);
+        }
+
         // The fault of a sentinel delays the calls to its primary.
         let node = if self.servers[node].sentinel.is_some() {
             0
@@ -275,7 +283,7 @@ impl State {
             node
         };
         let known = &mut self.disturbed_until[client][node];
-        *known = (until + RECOVERY + self.scenario.timeout).max(*known);
+        *known = recovered_at.max(*known);
         self.trouble(until + BACKGROUND_PAUSE);
         self.review_waits();
     }
