@@ -33,7 +33,7 @@ const LAYERS: [(&str, &str, &str); 19] = [
     (
         "router",
         "redis/cluster/",
-        "tasks rules discovery slots socket request runtime",
+        "tasks rules pipeline discovery slots socket request runtime",
     ),
     (
         "tasks",
