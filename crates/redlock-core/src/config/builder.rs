@@ -58,7 +58,7 @@ impl ConfigBuilder {
     }
 
     /// Sets how many attempts `acquire` makes, at least 1. Early attempts, made because the lease
-    /// may have become free, do not count.
+    /// may have become free, do not count. Nor do repetitions after a split vote.
     pub const fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts;
         self

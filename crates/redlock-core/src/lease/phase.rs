@@ -129,7 +129,7 @@ impl Acquiring {
 
     /// Counts a repetition of the current attempt. Returns `false` if it was repeated as often as
     /// allowed, or if less than [`MIN_PAUSE`] is left for it.
-    pub(super) fn may_repeat(&mut self, now: Instant, end: Option<Instant>) -> bool {
+    pub(super) fn try_count_repetition(&mut self, now: Instant, end: Option<Instant>) -> bool {
         let in_time = end.is_none_or(|end| end.saturating_since(now) >= MIN_PAUSE);
         let may_repeat = in_time && self.repetitions < MAX_REPETITIONS;
         self.repetitions += u8::from(may_repeat);

@@ -148,7 +148,7 @@ impl LeaseMachine {
             // A repetition is part of its attempt, and shares its deadline.
             (_, Patience::Attempts(_)) => Some(self.round.deadline),
         };
-        if !acquiring.may_repeat(self.now, end) {
+        if !acquiring.try_count_repetition(self.now, end) {
             return false;
         }
 

@@ -20,8 +20,8 @@ pub(super) struct WakeBudget {
     unanswered: usize,
     replies: usize,
     callers: usize,
-    /// How many nodes each caller sends its commands to.
-    nodes: usize,
+    /// Multiplies the share. For a lease, it is the number of nodes that get its commands.
+    share_factor: usize,
 }
 
 impl WakeBudget {
@@ -35,18 +35,18 @@ impl WakeBudget {
             unanswered,
             replies: 0,
             callers: 0,
-            nodes: 0,
+            share_factor: 0,
         }
     }
 
     /// Notes that a reply was delivered, and what
     /// [`ReplySink::on_reply`](crate::request::ReplySink) has returned.
     #[inline]
-    pub(super) const fn on_reply(&mut self, nodes: usize) {
+    pub(super) const fn on_reply(&mut self, share_factor: usize) {
         self.replies += 1;
-        if nodes > 0 {
+        if share_factor > 0 {
             self.callers += 1;
-            self.nodes = nodes;
+            self.share_factor = share_factor;
         }
     }
 
@@ -57,7 +57,7 @@ impl WakeBudget {
     /// each caller, so the share grows.
     #[inline]
     pub(super) const fn is_spent(&self) -> bool {
-        let share = self.unanswered.saturating_mul(self.nodes) / SHARE;
+        let share = self.unanswered.saturating_mul(self.share_factor) / SHARE;
         (self.callers > 0 && self.callers >= share) || self.replies >= MAX_BATCH
     }
 }
