@@ -90,6 +90,7 @@ impl<R: Connect> ClusterConnection<R> {
             }
             refresh.start_if_due(now);
 
+            // An idle time of zero means that a request has come since the previous check.
             let has_requests = idle_time.is_zero() || health.has_requests;
             let watches_for_failover = health.is_watching || (health.is_waiting && is_in_use);
             let has_queries = !refresh.is_idle() || url_query.is_some();
@@ -132,8 +133,8 @@ impl<R: Connect> ClusterConnection<R> {
 
     /// Tells the machine of a shard whether its primary is replaced, and returns its state.
     ///
-    /// While the manager exists, the shard also watches its recent releases, which a failover could
-    /// undo.
+    /// While the manager exists and the primary is not replaced, the shard also watches its recent
+    /// releases, which a failover could undo.
     fn check_shard(&self, shard: &ShardHandle<R>, has_manager: bool) -> ShardHealth {
         let is_replaced = shard.is_replaced;
         let is_renamed = match &shard.primary {

@@ -267,6 +267,7 @@ fn address(host: &str, port: u16, from: &str) -> Arc<str> {
     };
 
     // The host comes from the server and goes into logs, so it must have no control characters.
+    // Port 0 cannot be dialled.
     let is_usable = port != 0 && host.bytes().all(|byte| byte.is_ascii_graphic());
     let host = if is_usable { host } else { UNKNOWN };
     let host = host.to_ascii_lowercase();

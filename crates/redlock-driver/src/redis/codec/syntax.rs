@@ -219,7 +219,7 @@ impl Capabilities {
         }
         self.reject(syntax);
 
-        // A server that takes no scripts takes none by their digests.
+        // A server that rejects `EVAL` is assumed to reject `EVALSHA`, unless that has worked.
         if syntax == Syntax::Eval && !self.accepts(Syntax::EvalSha) {
             self.reject(Syntax::EvalSha);
         }

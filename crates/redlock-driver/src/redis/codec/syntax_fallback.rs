@@ -97,6 +97,7 @@ impl SyntaxFallback {
             .rejected
             .as_ref()
             .is_some_and(|rejected| is_missing_script(&rejected.reply));
+        // The digest gets only one more try, or a server that keeps no scripts would cause a loop.
         let may_retry_digest = was_missing && !self.has_followed_text;
 
         // After `NOSCRIPT`, another call may have sent the text again already.
@@ -326,6 +327,8 @@ impl SyntaxFallback {
             return Next::Again(fault);
         }
 
+        // A plain acquire gets here if the server takes no syntax that could release its lease.
+        // After an unclear error, missing scripts need not be the reason.
         let lacks_scripts = *request.description == SET && rejected.rejection != Rejection::Unclear;
         match &rejected.reply {
             Reply::Error(error) if lacks_scripts => {

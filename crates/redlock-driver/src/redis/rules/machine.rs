@@ -480,13 +480,14 @@ impl<S> NodeMachine<S> {
         };
         self.dial_delay.on_reply(now, replies.took());
 
-        // A reply on the current connection passes its test. Older connections that are still
-        // untested then count as dead, so their acquires fail.
+        // A reply on the current connection passes its test.
         let current_works = self.is_managed_current(generation) && replies.broken().is_none();
         if current_works && self.phase.idle_test().is_some() {
             self.resume(now);
         }
         self.finish_batch(now, batch, &mut replies);
+
+        // Older connections that are still untested then count as dead, so their acquires fail.
         if current_works {
             let key_expiry = |acquire: &Request| self.releases.key_expiry(acquire);
             self.connections.fail_untested(key_expiry, &mut self.out);
@@ -546,14 +547,16 @@ impl<S> NodeMachine<S> {
             self.health.report_reply(now, reply, &mut self.out);
         }
 
-        // If the server is a replica or wants a login, the node dials. This connection stays in
-        // use meanwhile: its replies are right, and its server may yet be promoted.
         let Reply::Error(error) = reply else {
             return;
         };
+        // Only a connection in use is replaced here, and only if no dial is planned or running.
         if !self.phase.is_up() || !self.dialer.is_idle() {
             return;
         }
+
+        // If the server is a replica or wants a login, the node dials. This connection stays in use
+        // meanwhile: its replies are right, and its server may yet be promoted.
         if let Some(pause) = self
             .backoff
             .plan_redial(error, &mut self.jitter, &mut self.out)
@@ -583,6 +586,8 @@ impl<S> NodeMachine<S> {
             return;
         }
 
+        // Another try needs a next connection. A node that is down or stopped lets no request wait
+        // for one, and a user's connection is never replaced.
         if answer.may_retry_after_disconnect() && self.phase.may_wait() && !self.is_unmanaged {
             let entry = answer.retry_elsewhere();
             self.out.wake_at(entry.request.deadline);
@@ -590,7 +595,7 @@ impl<S> NodeMachine<S> {
             return;
         }
 
-        // If a release may have left its key, a copy of it goes on.
+        // If a release may have left its key, a copy of it goes on, unless the node has stopped.
         let next = self.releases.on_answer(now, &answer);
         if let AfterTry::Repeat(last_try) = next
             && !self.phase.is_stopped()
@@ -693,6 +698,7 @@ impl<S> NodeMachine<S> {
             self.extend_timeouts(now);
         }
 
+        // This is read first, because `expire` clears the timeouts that have passed.
         let is_late = self.waiting.has_late_request(now) || self.connections.has_late_request(now);
         for copy in self.connections.expire(now) {
             self.repeat_release(now, copy, LastTry::NoReply);
@@ -718,7 +724,8 @@ impl<S> NodeMachine<S> {
             entry.extend_timeout_if_late(now, replied_at);
         }
 
-        // Such a server is also spared the requests whose callers have stopped waiting.
+        // Such a server is also spared the requests whose callers have stopped waiting. Releases
+        // stay, because they still free their keys.
         let is_only_behind = had_late_request && !self.waiting.has_late_request(now);
         if is_only_behind {
             let is_useless = |it: &Request| it.role != Role::Release && now >= it.deadline;
@@ -803,7 +810,7 @@ impl<S> NodeMachine<S> {
     /// Notes an attempt of the dial that has `begun` then. Returns whether it may open a fallback.
     pub(crate) fn on_attempt(&mut self, now: Instant, begun: Instant) -> bool {
         // If the host name has moved, the old connection is used only for a limited time while the
-        // dial to the new address hangs.
+        // dial to the new address hangs. If that dial has been replaced, its age does not count.
         if now.saturating_since(begun) >= MOVE_TIMEOUT && !self.has_new_dial() {
             self.leave_if_moved(now);
         }
@@ -1295,7 +1302,9 @@ impl<S> NodeMachine<S> {
         }
     }
 
-    /// Finds out whether the server replies. `is_replaced` says that it has lost all its slots.
+    /// Returns the state of this primary for the cluster's monitor. `is_replaced` says that it has
+    /// lost all its slots. Its last releases then become pending, and if it stays silent, its
+    /// connections are closed.
     pub(crate) fn check_shard(&mut self, now: Instant, is_replaced: bool) -> ShardHealth {
         let is_waiting = self.lacks_connection() || self.unanswered() > 0;
         let Some(shard) = &mut self.shard else {
@@ -1338,14 +1347,15 @@ impl<S> NodeMachine<S> {
             CauseKind::Disconnected,
             "the cluster has replaced this primary",
         );
+        // `on_broken` removes the connection, so the loop ends.
         while let Some(generation) = self.connections.oldest() {
             self.on_broken(now, generation, cause.clone());
         }
         self.releases.forget_asks();
     }
 
-    /// Probes an idle server for as long as a key that it has released would exist. Returns whether
-    /// that is still so.
+    /// Sends a probe if one is due, and a key that the server has released would still exist.
+    /// Returns whether the caller has to go on calling this.
     ///
     /// If the server fails, its replica may have the key and not the release. Without a request,
     /// the node would not learn of the failover, and not repeat the release.
@@ -1555,6 +1565,8 @@ impl<S> NodeMachine<S> {
             self.ask_sentinels(now, now);
         }
         self.plan_checks(now, CheckScope::All);
+
+        // This also plans the next review.
         self.deliver_held(now);
     }
 

@@ -179,6 +179,8 @@ impl<S> ShardState<S> {
             doubts_map: mem::take(&mut self.doubts_map),
             is_gone: false,
         };
+        // Silence means nothing if no reply is expected. That of a replaced primary is measured
+        // anyway, so that its connections get closed.
         if !is_waiting && !is_replaced {
             self.silence = None;
             return check;

@@ -253,7 +253,8 @@ impl Sentinels {
             None => no_connection(),
         };
 
-        // A server that has replied with an error understands us without TLS.
+        // If the sentinels use TLS and the primary was dialled without, that may be the cause. But
+        // a server that has replied with an error understands us without TLS.
         let sentinels_use_tls = self.0.sentinels.iter().any(|it| is_tls(it.client()));
         let has_replied = cause.kind() == CauseKind::Server;
         let may_need_tls = sentinels_use_tls && !is_tls(server.client()) && !has_replied;

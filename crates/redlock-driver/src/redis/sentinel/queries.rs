@@ -92,7 +92,8 @@ impl Sentinels {
         let (connection, is_subscribed) = match server.connect(runtime, attempt, Some(pushes)).await
         {
             Ok(connection) => (connection, true),
-            // The sentinel has no RESP3, or the runtime no push messages. Queries need neither.
+            // The sentinel has no RESP3, or the runtime no push messages. Queries need neither. If
+            // it is unreachable or wants a login, a second dial would fail as well.
             Err(cause) if cause.kind() != CauseKind::Unreachable && !wants_login(&cause) => {
                 (server.connect(runtime, attempt, None).await?, false)
             }
@@ -104,9 +105,9 @@ impl Sentinels {
             is_subscribed,
         };
 
-        // The `redis` crate expects one reply to a command, so each channel has its own.
         let asked_at = runtime.now();
         let channels: &[&str] = if is_subscribed { &CHANNELS } else { &[] };
+        // The `redis` crate expects one reply to a command, so each channel has its own.
         let subscribe = |channel| {
             opened
                 .connection

@@ -180,6 +180,8 @@ impl<R: Connect> Follower<'_, R> {
             }
             delay = Duration::ZERO;
 
+            // A connection that breaks soon after its dial counts as a failure, so that such dials
+            // get a backoff too.
             let has_lasted = runtime.now().saturating_since(began) > QUERY_INTERVAL;
             failures = if was_open && has_lasted {
                 0

@@ -104,6 +104,7 @@ impl<R: Connect> Future for NodeTask<R> {
         this.read(cx, budget);
         let mut state = this.poll_machine(&shared, cx);
 
+        // After its node is dropped, the task runs on only to repeat releases.
         let is_unneeded = state.is_dropped && !state.machine.has_pending_releases();
         if state.machine.is_closed() || is_unneeded {
             return Poll::Ready(());

@@ -178,6 +178,7 @@ impl<'a> Parts<'a> {
     /// is the primary's.
     fn one_sentinel(&self, host: &str) -> Result<Client, Box<str>> {
         let host = host.trim_end_matches(':');
+        // An IPv6 address without a port has colons too, and ends with its bracket.
         let has_port = host.contains(':') && !host.ends_with(']');
         let default_port = if has_port { "" } else { ":26379" };
         let client = self.client(&format!("{host}{default_port}"))?;

@@ -54,6 +54,7 @@ fn option_refusal(name: &str, value: &str, info: &ConnectionInfo) -> Option<Stri
             let spelling = database_spelling(value, is_socket);
             Some(no_effect("another database", &spelling))
         }
+        // Without a user name, the server's user is `default` anyway.
         "user" | "username" if settings.username().is_none() && value != "default" => {
             Some(no_effect("a user", login))
         }

@@ -53,7 +53,8 @@ impl Dialer {
         self.has_new_request = true;
     }
 
-    /// Sets the time of the next dial, which takes the place of a running one.
+    /// Sets the time of the next dial, which takes the place of a running one. A dial that is due
+    /// starts at once, or is dropped if `need` demands a new request and none has come.
     pub(crate) fn dial_at<S>(
         &mut self,
         now: Instant,

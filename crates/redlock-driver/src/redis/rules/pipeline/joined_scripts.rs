@@ -109,6 +109,7 @@ pub(super) fn take_reply(
     place: JoinedPlace,
     value: &mut Value,
 ) -> Result<Reply, Fault> {
+    // A script that has succeeded replies with one element for each call.
     if let Value::Array(replies) = value
         && replies.len() == usize::from(place.count)
         && let Some(own) = replies.get_mut(usize::from(place.index))

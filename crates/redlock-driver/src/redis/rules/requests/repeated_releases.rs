@@ -116,7 +116,8 @@ impl<S> PendingReleases<S> {
     fn on_acquire_answer(&mut self, answer: &Answer<S>) {
         let request = &answer.entry().request;
 
-        // A repair follows an earlier acquire, which may have stored the token.
+        // The token may be stored if this acquire may have run, or if it is a repair, which follows
+        // an earlier acquire.
         if request.is_repair || !answer.is_not_executed() {
             return;
         }

@@ -3,7 +3,8 @@
 //! A reply *counts* if the reports of all sentinels *cover* it (see [`coverage`]), or if all
 //! *candidates*, the replicas that a sentinel could promote, confirm it. Other replicas are *left
 //! out*. Replicas are asked only while a sentinel is missing or late, by a *check*: a `WAIT` and a
-//! `ROLE` at the end of a batch. A periodic *review* repeats the checks that were not enough.
+//! `ROLE` at the end of a batch. At a periodic *review*, held replies near their deadline fail,
+//! and the node repeats the checks for the others.
 //!
 //! The times in this file decide when replicas are asked, and not whether a reply counts.
 //!
@@ -100,6 +101,7 @@ impl<S> Evidence<S> {
 
         // A failure promises nothing that a failover could undo.
         let has_failed = matches!(answer.reply(), Err(_) | Ok(Reply::Error(_)));
+        // No caller relies on an unwanted reply, such as that to a probe or a cancelled request.
         !has_failed && answer.entry().is_wanted()
     }
 
@@ -202,9 +204,12 @@ impl<S> Evidence<S> {
         let generation = connection.generation();
         let asks_replicas = self.coverage.is_sentinel_late(now, view)
             && self.coverage.may_ask_replicas(view, generation);
+        if !asks_replicas {
+            return None;
+        }
 
         // A `WAIT` blocks its connection, so the timeouts of several would add up.
-        if !asks_replicas || connection.is_checking() {
+        if connection.is_checking() {
             return None;
         }
 
@@ -267,7 +272,8 @@ impl<S> Evidence<S> {
         }
 
         // A replica that is left out may have ended the `WAIT` before a slower one has confirmed.
-        // The next check waits for both, so it needs no pause.
+        // The next check waits for both, so it needs no pause. After further failures the pause
+        // applies, or checks could follow each other without end.
         let is_first_failure = !is_enough && self.failed_check.is_none();
         if is_first_failure && has_counted_left_out_replica(view, &checked) {
             self.review_at = Some(now);
@@ -335,7 +341,12 @@ impl<S> Evidence<S> {
         until_expiry.clamp(REVIEW_INTERVAL, FAILED_CHECK_INTERVAL)
     }
 
-    /// Carries out the review if one is due. `current` is the generation of the connection in use.
+    /// Begins a review, or returns `None` if none is due or no reply is held. If a sentinel is
+    /// late, takes out the replies that expire. `current` is the generation of the connection in
+    /// use.
+    ///
+    /// The caller then repeats the checks, and calls [`take_counted`](Self::take_counted), which
+    /// plans the next review.
     pub(crate) fn review(
         &mut self,
         now: Instant,
@@ -348,6 +359,7 @@ impl<S> Evidence<S> {
         }
 
         let is_sentinel_late = self.coverage.is_sentinel_late(now, view);
+        // While no sentinel is late, the reports may still cover each reply in time.
         let expired = if is_sentinel_late {
             self.take_expired(now, view, current)
         } else {
@@ -370,6 +382,8 @@ impl<S> Evidence<S> {
     ) -> Vec<ExpiredReply<S>> {
         let expired = take_if(&mut self.held, |held| {
             let is_deadline_near = held.deadline() <= now.saturating_add(EXPIRY_MARGIN);
+
+            // Without the permission to ask replicas, a reply waits for the reports alone.
             let needs_replicas = self.coverage.may_ask_replicas(view, held.generation());
 
             // The first check of a reply may still succeed in time.

@@ -139,10 +139,12 @@ fn may_have_stepped_down(view: &View, primary: &NodeState) -> bool {
         cause.kind(),
         CauseKind::Unreachable | CauseKind::Disconnected
     );
+    // A missing sentinel may be that leader. If no sentinel reports, this counts as an outage.
     let has_some_reports = view.sentinels.iter().any(|(_, until)| until.is_some());
     let has_all_reports = view.is_complete && view.covered_until.is_some();
     let is_sentinel_missing = has_some_reports && !has_all_reports;
 
+    // After `ANNOUNCEMENT_TIME`, the other sentinels would have reported the failover.
     is_connection_lost && is_sentinel_missing && *duration < ANNOUNCEMENT_TIME
 }
 

@@ -240,6 +240,7 @@ impl SentinelMachine {
             return;
         };
         let has_same_primary = last.primary == in_use.primary && reported.primary == in_use.primary;
+        // An outdated sentinel also gets a higher epoch when it merely catches up.
         let was_up_to_date = last.epoch >= in_use.epoch;
         let has_higher_epoch = reported.epoch > last.epoch;
 

@@ -171,7 +171,7 @@ impl Reports<'_> {
             self.electorate.majority()
         };
 
-        // The result is as old as the oldest of the reports that it needs.
+        // The result is as old as the oldest of the reports that it needs. `needed` is at least 1.
         let asked_at = match ruled_out_at.get(needed - 1) {
             // Steps 3 and 4: enough sentinels rule it out. The times are sorted, latest first.
             Some(asked_at) => Some(*asked_at),

@@ -185,18 +185,22 @@ impl Roster {
         }
     }
 
-    /// Drops the replica lists of the sentinels that have failed, if the others list none of these
-    /// sentinels. Replicas that were removed with them would otherwise have to confirm for ever.
+    /// Forgets the replicas that failed sentinels have reported, if these sentinels were removed
+    /// from the deployment. Writes would otherwise wait for ever for replicas removed with them.
     pub(super) fn forget_removed(&mut self) {
-        // If as many sentinels reply as the longest list has, the failed ones are in no list.
-        let has_old_list = |it: &Sentinel| !it.replies() && it.replicas().is_some();
-        if !self.iter().any(has_old_list) || self.replying() < self.known() {
+        let has_old_replicas = |it: &Sentinel| !it.replies() && it.replicas().is_some();
+        if !self.iter().any(has_old_replicas) {
             return;
         }
 
-        // Short lists prove a removal only after `SENTINEL RESET`, or if a quorum replies. A
-        // sentinel that is started in a zone that is cut off has a short list too, but meets
-        // neither condition.
+        // If a sentinel knows more sentinels than reply, a failed one may still be its peer.
+        if self.replying() < self.known() {
+            return;
+        }
+
+        // No sentinel that replies has a failed one as its peer. That proves a removal only after
+        // `SENTINEL RESET`, or if a quorum replies: a sentinel that is started in a zone that is
+        // cut off also lacks peers, but meets neither condition.
         let was_reset = self.count(Sentinel::was_reset) > 0;
         if !was_reset && self.replying() < self.quorum() {
             return;
@@ -362,8 +366,8 @@ impl Roster {
         })
     }
 
-    /// Returns whether entries are reported as down, and are so many that the failure of one more
-    /// sentinel may look like a partition.
+    /// Returns whether peers are reported as down (*stale entries*), and are so many that the
+    /// failure of one more sentinel may look like a partition.
     pub(crate) fn has_too_many_stale_entries(&self) -> bool {
         let replying = self.distinct(|_| true);
         let has_stale_entries = replying.iter().any(|it| it.peers_down() > 0);
@@ -373,7 +377,7 @@ impl Roster {
             .max()
             .unwrap_or(0);
 
-        // At worst, the sentinel with the shortest list fails.
+        // At worst, the sentinel that knows the fewest peers fails.
         let mut lengths: Vec<_> = self.current_reports().map(|it| it.sentinels).collect();
         lengths.sort_unstable();
         let mut electorate = self.electorate();
@@ -388,7 +392,8 @@ impl Roster {
 
     /// Counts the sentinels that could take part in the election of a failover's leader.
     fn electorate(&self) -> Electorate {
-        // The list of a sentinel that has failed counts until `forget_removed` drops it.
+        // The lists here are those of sentinels. That of a failed sentinel counts until
+        // `forget_removed` finds it removed, and forgets its replicas.
         let longest_list = self
             .sentinels
             .iter()

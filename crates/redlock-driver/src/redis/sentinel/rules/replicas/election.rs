@@ -41,7 +41,8 @@ impl Electorate {
     /// Returns how many sentinels leave the rest too few to elect a leader. That is at least one.
     pub(crate) fn blocking(self) -> usize {
         // The newest sentinel does not list the entries that were stale when it joined. But if it
-        // has never met a majority, it may have been started in a zone that is cut off.
+        // has never met a majority, it may have been started in a zone that is cut off. Its list is
+        // then used only if no other is longer.
         let has_met_majority = self.shortest_list >= self.majority();
         let lists_agree = self.shortest_list == self.longest_list;
         if !has_met_majority && !lists_agree {
