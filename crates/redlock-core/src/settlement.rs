@@ -190,7 +190,8 @@ impl Settlement {
             return self.next_step(now);
         }
 
-        // The client has kept the order, and waited in vain. Next time it waits longer.
+        // The client has held parts in order, and waited in vain for the next. Next time it holds
+        // them for longer.
         if self.is_in_order() && self.parts.contains(&Part::Held) {
             let pause = self.longest_pause;
             self.backoff = self
@@ -302,7 +303,7 @@ impl Settlement {
         }
     }
 
-    /// Waits for the first part that is not held, and for nothing else.
+    /// Returns the step that gives up all parts, and waits only for the first that was not held.
     fn start_over(&mut self) -> SettlementStep {
         let part = self
             .parts
@@ -332,7 +333,7 @@ impl Settlement {
         SettlementStep::Acquire { parts, until }
     }
 
-    /// Returns a uniform random part of a span.
+    /// Returns a uniform random duration from zero to `span`.
     fn part_of(&self, now: Instant, span: Duration) -> Duration {
         let span = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
         let mut random = SmallRng::seed_from_u64(self.seed ^ now.since_epoch().as_nanos() as u64);

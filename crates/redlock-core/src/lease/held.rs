@@ -123,6 +123,8 @@ impl LeaseMachine {
         matches!(&self.phase, Phase::Held(held) if in_round || held.queued.is_some())
     }
 
+    /// Decides the live round if it can, and then starts a renewal that is due. If the round is
+    /// still live, the renewal waits for its end.
     pub(super) fn hold_timeout(&mut self) {
         if self.round.live {
             self.decide_extension();
@@ -254,6 +256,8 @@ impl LeaseMachine {
         let Phase::Held(held) = &mut self.phase else {
             return;
         };
+
+        // The old validity still holds: `begin_extension` has cut it to the requested ttl.
         held.valid_until = held.valid_until.max(valid_until);
         held.failures = 0;
 

@@ -153,6 +153,7 @@ impl Outbox {
         }) = self.queue.front_mut()
         {
             let command = Command {
+                // The queued commands have the highest ids, and this is the oldest of them.
                 id: CommandId::new(self.next_id.wrapping_sub(self.queued_commands)),
                 node: NodeId::new(*next),
                 deadline: *deadline,

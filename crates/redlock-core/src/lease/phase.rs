@@ -155,6 +155,9 @@ impl Acquiring {
             // being used for waiting.
             Patience::Until(end) => {
                 let left = end.saturating_since(now);
+
+                // There is only one such attempt. It needs a `MIN_PAUSE` before it, and one for its
+                // replies.
                 if self.final_attempt || left < 2 * MIN_PAUSE {
                     return None;
                 }

@@ -27,7 +27,8 @@ type LeaseGuard<'a> = MutexGuard<'a, LockedLease>;
 impl<R: Runtime> LeaseInner<R> {
     /// Gives the lease up, because its handle was dropped or its manager closed.
     pub(crate) fn abandon(self: &Arc<Self>) {
-        // After a release, the machine cleans up by itself.
+        // After a release, the machine cleans up by itself. It still needs the input if it is
+        // settled or has outputs, because only `drive` acts on those.
         let is_cleaning_up = |machine: &LeaseMachine| {
             let is_released = matches!(machine.state(), LeaseState::Idle | LeaseState::Releasing);
             is_released && !machine.is_settled() && !machine.has_output()
@@ -199,10 +200,12 @@ impl<R: Runtime> LeaseInner<R> {
         self.lock()
     }
 
-    /// Sets the next deadline, starts the wait task if the lease has to wait, and passes the permit
-    /// on if it has ended.
+    /// Settles the lease if nothing is left to do. Otherwise sets the next deadline, asks the timer
+    /// to start the wait task if one is needed, and passes the permit on if the lease has ended.
     fn after_outputs(self: &Arc<Self>, mut state: LeaseGuard<'_>) {
         state.record_end(&self.context().recent);
+
+        // If its runtime has stopped, the lease is settled even if its machine is not.
         if state.is_settled() || state.machine().is_settled() {
             self.settle(state);
             return;

@@ -323,7 +323,8 @@ impl LockedLease {
             names_resource = self.update_awaited(command.node, &reply);
 
             // A node that has certainly refused an acquire has no key with its token. Noting that
-            // saves the delete when the attempt is cleaned up.
+            // saves the delete when a failed attempt is cleaned up. It is not noted once the lease
+            // is held: a release goes to every node.
             if let Some(token) = command.acquires
                 && self.is_acquiring()
                 && is_certain_refusal(nodes, command.node, &reply)
@@ -426,7 +427,8 @@ impl LockedLease {
             spec.config().repair() && request.role == Role::Acquire && !self.is_acquiring();
         request.is_abandoned = self.completions.is_abandoned();
 
-        // Only the refusal of a plain acquire shows that the node needs no delete.
+        // Only the refusal of a plain acquire shows that the node needs no delete. One that refuses
+        // an override or a repair may have our token all the same.
         let is_plain = overridden.is_none() && self.is_acquiring();
         let acquires = if is_plain {
             request.token_of(Role::Acquire)

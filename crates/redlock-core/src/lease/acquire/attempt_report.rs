@@ -79,10 +79,11 @@ impl AttemptReport {
         let voted = count(&self.quorum, |outcome| {
             matches!(outcome, Outcome::Yes | Outcome::No)
         });
-        self.failure != AttemptFailure::NoQuorum
-            || self.quorum.obstacle() == Obstacle::Taken
-            || voted + failed == nodes
-            || nodes - failed < self.quorum.required
+        let had_quorum = self.failure != AttemptFailure::NoQuorum;
+        let refusals_prevent_quorum = self.quorum.obstacle() == Obstacle::Taken;
+        let has_all_results = voted + failed == nodes;
+        let faults_prevent_quorum = nodes - failed < self.quorum.required;
+        had_quorum || refusals_prevent_quorum || has_all_results || faults_prevent_quorum
     }
 }
 

@@ -83,8 +83,9 @@ impl LeaseMachine {
 }
 
 impl LeaseMachine {
-    /// Starts an attempt if enough nodes may be free. It may last until the next one is due, or
-    /// until `end` if that is later.
+    /// Records a hint, and starts an attempt if a quorum may be free and the next scheduled attempt
+    /// is at least [`MIN_PAUSE`] away. The hinted attempt may last until that one is due, or until
+    /// `end` if that is later.
     fn apply_hint(&mut self, node: NodeId, end: Instant) {
         let Some(pause) = self.pause() else { return };
         if self.now < self.ignore_hints_until(pause) {

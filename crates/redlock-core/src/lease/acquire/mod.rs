@@ -225,7 +225,8 @@ impl LeaseMachine {
             Stage::Attempting(_) => self.decide_acquire(),
             Stage::Pausing(pause) if self.now >= pause.retry_at => match acquiring.patience {
                 // No node could reply in the time that is left. Another attempt would only report
-                // timeouts, so the acquire fails with the replies to the last one.
+                // timeouts, so the acquire fails with the replies to the last one. An acquire that
+                // began with a pause may have made no attempt yet, and must still make one.
                 Patience::Until(end)
                     if acquiring.attempts > 0 && end.saturating_since(self.now) < MIN_PAUSE =>
                 {
@@ -277,7 +278,7 @@ impl LeaseMachine {
     }
 
     /// Deletes the keys of a failed attempt. Repeats it at once if only the fencing numbers
-    /// differed and a repetition is allowed.
+    /// differed and a repetition is allowed. Otherwise pauses or gives up.
     fn fail_attempt(&mut self, failure: AttemptFailure) {
         self.round.live = false;
         let count_replies = false;

@@ -72,7 +72,8 @@ impl LeaseMachine {
             return false;
         };
 
-        // The last attempt is never left out, so that an acquire does not fail without trying.
+        // The last attempt is never left out, so that an acquire does not fail without trying. With
+        // a time limit, this one counts as the last unless the next has time for its replies.
         let attempts = acquiring.scheduled_attempts.saturating_add(1);
         let another_follows = match acquiring.patience {
             Patience::Attempts(allowed) => attempts < allowed,

@@ -22,9 +22,13 @@ use crate::token::FencingToken;
 const LARGEST_RAISE: u64 = LARGEST_PROPOSAL + LARGEST_PROPOSAL / 2;
 
 impl LeaseMachine {
-    /// Decides the current attempt, and sends the commands of the second step that are due.
+    /// Returns the verdict on the current attempt, and sends the commands of the second step that
+    /// are due.
     pub(in crate::lease) fn judge_attempt(&mut self) -> Verdict {
         let verdict = self.round.verdict(&self.nodes, self.now);
+
+        // Without a proposal there is one node or no fencing, so numbers cannot differ. `Won` has a
+        // quorum for one number, and `Failed` has too few votes whatever their numbers.
         if self.proposer.proposal.is_none() || matches!(verdict, Verdict::Won | Verdict::Failed) {
             verdict
         } else if self.takes_second_step() {
@@ -58,7 +62,10 @@ impl LeaseMachine {
         };
         // If a quorum has said yes and the round is still undecided, its numbers differ.
         let differs = self.round.live && Tally::of(&self.nodes).yes >= self.spec.quorum();
-        if !differs || acquiring.repetitions >= MAX_REPETITIONS || self.takes_second_step() {
+
+        // A second step settles different numbers within the attempt, in place of a repetition.
+        let may_repeat = acquiring.repetitions < MAX_REPETITIONS && !self.takes_second_step();
+        if !differs || !may_repeat {
             return None;
         }
         let started = self.round.started;

@@ -126,6 +126,7 @@ impl NodeState {
         let repair = core::mem::take(&mut self.repairing);
         self.pending_id = NO_COMMAND;
         self.key = match vote {
+            // Sending a repair sets `reported_missing`, so the flag says nothing against its yes.
             Vote::Yes(_) if repair || !self.reported_missing => KeyState::Granted,
             // The node has also reported the key missing, and the order of the two is unknown.
             Vote::Yes(_) => KeyState::Unknown,

@@ -111,6 +111,8 @@ impl CleanupLog {
         );
 
         let same_node = |other: &CleanupEntry| other.node == entry.node;
+
+        // A short log cannot have too many entries of one node, so they need not be counted.
         let full = self.entries.len() >= MAX_PER_NODE
             && self.entries.iter().filter(|other| same_node(other)).count() >= MAX_PER_NODE;
         if full && let Some(oldest) = self.entries.iter().position(same_node) {
@@ -184,7 +186,8 @@ impl CleanupLog {
         let may_be_left = entry.acquire == AcquireState::MayBeLate && !is_gone_for_good;
 
         if has_both_replies && may_be_left && !was_resent {
-            // The acquire may have been executed after the first delete.
+            // The acquire may have been executed after the first delete. There is no third delete:
+            // a key that the second one misses expires with its ttl.
             let id = resend(entry.node, entry.attempt);
             entry.delete_id = id;
             entry.delete = DeleteState::Resent;

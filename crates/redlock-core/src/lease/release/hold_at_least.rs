@@ -43,7 +43,8 @@ impl LeaseMachine {
         }
 
         let release = DelayedRelease::new(self.token().replacement(), until);
-        // A holder is a node that has our key, and no command under way that could store it again.
+        // A holder is a node that has granted our key, has not reported it missing since
+        // (`may_hold`), and has no command under way that could store it again.
         let holds = |node: &NodeState| {
             node.key() == KeyState::Granted
                 && node.may_hold()

@@ -205,8 +205,8 @@ impl LeaseMachine {
         }
 
         let required = self.spec.quorum();
-        // If one node has lost the key, others may have too. Wait for their replies unless a quorum
-        // deleted the key.
+        // If one node has lost the key, others may have too. So the release waits until a quorum
+        // has deleted the key, or no reply is pending.
         let no_loss_expected = !tally.lost_some || tally.deleted >= required || tally.pending == 0;
         let event = if tally.possible_holders < required {
             Event::Released(ReleaseOutcome::AlreadyExpired)
@@ -275,6 +275,8 @@ impl ReleaseTally {
             vote, release_view, ..
         } in nodes
         {
+            // A node can be `missing` our key without being `free` of it for good, because an
+            // acquire or a repair may still store it.
             let free = release_view.is_free(vote);
             let missing = matches!(vote, VoteState::No);
             let before = release_view.before();
@@ -289,7 +291,8 @@ impl ReleaseTally {
         tally
     }
 
-    /// Counts again for a delayed release, to which only a yes contributes.
+    /// Counts `done` and `pending` again for a delayed release. A node is done only if it has
+    /// confirmed that it keeps the resource locked.
     fn count_only_confirmed(
         &mut self,
         nodes: &[NodeState],
@@ -304,9 +307,19 @@ impl ReleaseTally {
             let vote = &node.vote;
             let release_view = &node.release_view;
 
+            // A yes means that the key stays for the span, with another value in place of our
+            // token.
+            let keeps_key = vote.is_yes();
+
             // A repair without a reply may arrive after the span, and store our token again.
-            let confirmed =
-                vote.is_yes() && release_view.is_free(vote) && end.counts_yes_of(index, now);
+            let is_token_gone_for_good = release_view.is_free(vote);
+
+            // A node that was not known to have our key may have got it only after the lease's
+            // validity, and after another client's lease. So its yes counts only before
+            // `end.valid_until`.
+            let was_locked_without_gap = end.counts_yes_of(index, now);
+
+            let confirmed = keeps_key && is_token_gone_for_good && was_locked_without_gap;
             self.done += usize::from(confirmed);
 
             // A node that never had our key cannot confirm, so its reply is not awaited.

@@ -139,6 +139,8 @@ impl<R: Runtime> Acquirer<R> {
         // If clients split the votes of the nodes, all are refused, and must ask again. But a
         // caller may fail at the gate, with the failure of another caller that has asked in its
         // place. Only the caller that `has_asked` the nodes itself asks again.
+        //
+        // Only `Attempts` needs this: `Once` allows one attempt, and `Within` has used its time.
         let may_split = matches!(mode, AcquireMode::Attempts) && self.context.nodes.len() > 1;
         let mut has_asked = false;
         let acquired = match self
@@ -262,7 +264,8 @@ impl<R: Runtime> Acquirer<R> {
         let now = begun.saturating_add(waited);
         let (token, jitter_seed) = self.new_token(now)?;
 
-        // A caller without a permit, or with one attempt, has no time to let others go first.
+        // A caller has no time to let others go first if it has stopped waiting for the permit, or
+        // has got it with only its last attempt left.
         let may_wait = turn.permit.is_some() && waited < mode.max_permit_wait(config);
         let retry_delay = may_wait.then(|| config.retry_delay());
 

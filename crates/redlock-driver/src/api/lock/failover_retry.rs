@@ -34,12 +34,15 @@ pub(crate) async fn across_failover<R: Runtime, T, E, F: Future<Output = Result<
         let now = runtime.now();
         let failing_since = *first_failure_at.get_or_insert(now);
         let waited = now.saturating_since(failing_since);
+
+        // A repetition is of no use if another client has the resource, if the failure has
+        // outlasted the time that a failover needs, or if there was no failover.
         if failure.is_taken() || waited >= MAX_COPY_TIME || !had_failover(locks) {
             return result;
         }
 
         // The pause prevents a busy loop, because with `replicas` the next call may fail at once.
-        // It fails if there is no runtime.
+        // The pause itself fails only if there is no runtime.
         let pause = timeout::sleep_in_task(runtime, now.saturating_add(RETRY_INTERVAL));
         if pause.await.is_err() {
             return result;

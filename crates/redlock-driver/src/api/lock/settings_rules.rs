@@ -51,13 +51,15 @@ impl<R: Runtime> Lock<R> {
 
     /// Adds the fencing counter with this key, if the nodes can keep it.
     fn add_fencing(&self, mut spec: LeaseSpec, fencing: &Arc<str>) -> Result<LeaseSpec, Error> {
-        // In these cases the client proposes a number, which is an extra of the command.
+        // The client proposes a fencing number if several nodes must agree on it, or if it follows
+        // the clock. The proposal is an extra of the command.
         let nodes = spec.nodes().len();
         let needs_extras = nodes > 1 || spec.config().fencing_by_clock();
         if needs_extras && !self.acquirer.supports_extras() {
             return Err(FencingUnsupported { nodes }.into());
         }
 
+        // A shared counter needs a further script only to settle different numbers between nodes.
         if self.shares_counter && nodes > 1 {
             self.acquirer
                 .require_redis("shared_fencing on several nodes")?;

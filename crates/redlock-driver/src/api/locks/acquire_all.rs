@@ -51,6 +51,8 @@ pub(super) async fn acquire_all<R: Runtime>(
                 parts: ranks,
                 until,
             } => {
+                // The first step asks for all locks. One that asks for fewer follows an acquired
+                // part.
                 let holds_a_part = ranks.len() < locks.len();
                 is_late = holds_a_part && call.clock.now() > call.deadline;
                 call.schedule(ranks.into(), until);
@@ -304,6 +306,7 @@ fn settlement<R: Runtime>(
 /// Returns all leases if they are valid at the same time. Otherwise drops one that is not, and
 /// returns its number.
 fn hold_together<R: Runtime>(leases: &mut Vec<Option<Lease<R>>>) -> Result<Leases<R>, usize> {
+    // The settlement is done, so each part has a lease, and `flatten` keeps their numbers.
     let held = Leases::new(leases.drain(..).flatten().collect());
 
     match held.first_end() {

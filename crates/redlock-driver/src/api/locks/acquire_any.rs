@@ -159,7 +159,8 @@ impl<R: Runtime> Choice<'_, R> {
         };
 
         // If the first attempts have used up the caller's time, these acquires could overrun it, so
-        // `limit` ends them. Otherwise they end in time by themselves.
+        // `limit` ends them. Otherwise they end in time by themselves. If each resource was
+        // skipped, there is no failure to report yet, so they also run to their end.
         match first_failure {
             Some(failure) if self.elapsed() > self.max_wait() => {
                 match select(pin!(self.limit()), pin!(first_lease)).await {

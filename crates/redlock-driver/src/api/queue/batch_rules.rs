@@ -87,6 +87,8 @@ impl CallBatch {
         let mut callers = Vec::with_capacity(expected_calls);
 
         while let Some(call) = waiting.pop_front() {
+            // The first call has its room already, so it is always taken, even if it was dropped
+            // since the check above.
             let is_first = callers.is_empty();
             if !is_first && call.result.is_canceled() {
                 continue;

@@ -127,8 +127,8 @@ impl QueueCalls {
         let mut has_yielded = false;
 
         poll_fn(|cx| {
-            // Among several callers, the others run first: they may have more to add. A lone call
-            // is sent at once.
+            // Among several callers, the task yields once before it sends, because the others may
+            // have more to add. A lone call is sent at once.
             let mut waiting = lock(&backlog.waiting);
             let batch_may_grow = sent.expects_more_calls() && !waiting.calls.is_empty();
             if batch_may_grow && !has_yielded {
@@ -159,6 +159,9 @@ impl QueueCalls {
             // Only about half a batch of callers is woken, and then this task yields. So what they
             // add next is sent before the others are woken, and the server has work meanwhile.
             let woken_callers = sent.deliver_replies(max_calls / 2);
+
+            // The task must run again if several callers are likely to add calls, if calls wait for
+            // the room that replies have freed, or if replies are left to deliver.
             let has_more_to_do = sent.has_several_callers || is_full || !sent.ended.is_empty();
             has_yielded = woken_callers > 0 && has_more_to_do;
             if has_yielded {
@@ -239,7 +242,8 @@ impl SentBatches {
                 self.window.reset_link();
 
                 // Slow failures, one window after the other, would keep the last call waiting for
-                // many timeouts.
+                // many timeouts. So calls that have waited for their timeout fail too, unless
+                // another reply shows that the server still works.
                 let has_replied_since = self.last_reply_at.is_some_and(|at| at > ended.sent_at);
                 if !has_replied_since {
                     backlog.fail_late(now, cause);

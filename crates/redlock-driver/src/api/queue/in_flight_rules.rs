@@ -135,8 +135,9 @@ impl LinkEstimate {
             self.limit = 0;
         }
 
-        // If the least that can be in flight is late, the cause is a slow disk, replica or client,
-        // which a small window does not cure. So its time becomes the round trip.
+        // The window always admits a lone item, and the bytes of the initial window. If even these
+        // are late, the cause is a slow disk, replica or client, which a small window does not
+        // cure. So their time becomes the round trip.
         let is_lone_item = flight.ahead == 0 && flight.work == SCRIPT_WORK;
         let is_least = is_lone_item || carried <= initial_window(flight.timeout);
         self.round_trip = Some(if is_least { took } else { round_trip });

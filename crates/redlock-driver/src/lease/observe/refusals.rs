@@ -178,6 +178,9 @@ impl Refusals {
             (asked, reply),
             (Asked::Set, Ok(Reply::Ok | Reply::Nil)) | (Asked::Trial, Ok(Reply::Int(_)))
         );
+
+        // A success, or an error that concerns all keys, counts as it does for a lease. The
+        // failures below count only for a trial.
         if is_success || refusal(asked, reply).is_some() {
             return self.on_reply(now, node, key, asked, reply);
         }
@@ -292,7 +295,8 @@ impl Refusals {
         }
 
         let refusal = &mut open[index];
-        // The cleanup of a refused acquire must not replace the cause of that acquire.
+        // The cleanup of a refused acquire must not replace the cause of that acquire. It does
+        // replace a missing reply, which says less.
         let may_be_cleanup = asked == Asked::Delete && kind == RefusalKind::Release;
         if !may_be_cleanup || refusal.kind == RefusalKind::NoReply {
             refusal.key = Arc::clone(key);

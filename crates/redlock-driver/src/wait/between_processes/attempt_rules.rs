@@ -263,7 +263,8 @@ impl WaitMachine {
         match self.stage {
             WaitStage::Joining => {
                 // A node that has no line says so at once. If the join has taken long, the nodes
-                // may be overloaded.
+                // may be overloaded. A caller that owes an attempt makes it all the same: it has
+                // only let others go first, and the key may be free.
                 let was_slow = now.saturating_since(self.since) >= MIN_REPLY_TIMEOUT;
                 if was_slow && !self.owes_attempt {
                     self.back_off_after_late_reply(now);
@@ -294,7 +295,7 @@ impl WaitMachine {
         }
 
         // A caller whose place is overdue asks after each `retry_delay`, so these attempts begin no
-        // new pause.
+        // new pause. The attempt that it owes after letting others go first is not one of them.
         let polls_while_joining = self.stage == WaitStage::Joining && !self.owes_attempt;
         if !polls_while_joining {
             self.since = now;
@@ -347,6 +348,7 @@ impl WaitMachine {
             self.granted = granted;
         }
 
+        // If a release has woken the caller and it is refused, another client was faster.
         if self.was_woken || is_split_vote {
             self.back_off_after_lost_race(now);
         }

@@ -203,12 +203,15 @@ impl SeriesShard {
                 .ended
                 .is_some_and(|ended| now.saturating_since(ended) <= LINE_MEMORY);
             let others_wait = is_recent && series.contention.is_some();
+
+            // The next caller must know that others wait. The limit bounds the memory for that.
             if others_wait && contended < MAX_PLACES {
                 contended += 1;
                 return true;
             }
 
-            // A series that is between two leases stays until the next sweep.
+            // If a lease has ended lately, and one has left since the last sweep, the series may be
+            // between two leases. It stays until the next sweep.
             is_recent && is_fresh
         });
 
@@ -252,9 +255,11 @@ impl Series {
             return None;
         }
 
-        // Others without a line ask only after each `retry_delay`, so they need a whole pause.
         let since = *self.since.get_or_insert(now);
         let lasted = now.saturating_since(since);
+
+        // Others without a line ask only after each `retry_delay`, so they need a whole pause. They
+        // get it once the series has lasted twice that long.
         let others_poll = matches!(self.contention, Some(Contention::NoLine));
         if others_poll && lasted / 2 > retry_delay {
             self.restart(None);

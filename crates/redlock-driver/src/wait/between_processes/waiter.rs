@@ -192,8 +192,8 @@ impl<R: Runtime> Waiter<R> {
         let is_race = !self.watch.watches_queue();
         self.machine.on_woken(is_race);
 
-        // A renewal causes a hint too, so a hint for a key that was held proves nothing. If it was
-        // a release, the next read of the key causes another one.
+        // The holder's renewal causes a hint too, so a hint for a key that was held proves nothing.
+        // If it was a release, the next read of the key causes another hint.
         let was_held = self.watch.was_held(|node| match step {
             WaitStep::WatchRefusals => refused.contains(node),
             // The other steps do not choose their nodes by `refused`, so each watch counts.
@@ -277,6 +277,8 @@ impl<R: Runtime> Waiter<R> {
         }
 
         match step {
+            // The line has just moved, so its node should have the key of the new holder, even if
+            // it has not refused this caller.
             WaitStep::WatchLine(node) => node == line_node || refused.contains(&line_node),
             WaitStep::WatchRefusals => refused.contains(&line_node),
             _ => false,

@@ -148,7 +148,8 @@ impl Permits {
             }
         }
 
-        // A caller of several resources may still have to wait, if the nodes refuse one of them.
+        // Only a caller that may wait needs an entry: one that finds a resource in use, or one of
+        // several resources, of which the nodes may refuse one later.
         if !is_free || names.len() > 1 {
             let caller = Caller {
                 resources: names.into(),
@@ -159,6 +160,10 @@ impl Permits {
         }
 
         if !is_free {
+            // This always enqueues, so `is_free` stays the result. Each entry of `resources` has an
+            // owner or a reservation, because callers wait only behind those. That belongs to an
+            // earlier caller, and so holds up this one.
+            //
             // A new caller has no waker yet and frees nothing, so there is no task to wake.
             self.grant_or_enqueue(number, &mut WakeOnDrop::default());
         }
@@ -184,8 +189,7 @@ impl Permits {
             return woken;
         }
 
-        // If the nodes refuse the same resource again, the caller has its permit already, and
-        // nothing is passed on.
+        // If the nodes refuse the same resource again, the other permits are passed on already.
         let only_taken = taken..taken + 1;
         if caller.wanted == only_taken {
             return woken;
@@ -193,6 +197,8 @@ impl Permits {
         caller.wanted = only_taken;
 
         let names = Arc::clone(&caller.resources);
+
+        // If this ends reservations, `serve` below passes their resources on.
         self.update_reservations(number, taken);
         self.change(&names, |index, resource| {
             resource.waiting.remove(&number);
@@ -365,11 +371,12 @@ impl Permits {
             return false;
         }
 
-        // If a reserved resource is taken all the same, its holder has stayed, and reserving does
-        // not help.
         let names = Arc::clone(&caller.resources);
         let was_reserved = caller.reserves(awaited);
         caller.reservation.wait_for(awaited);
+
+        // If a reserved resource is taken all the same, its holder has stayed, and reserving does
+        // not help. `wait_for` has then cleared the caller's own record of its reservations.
         if was_reserved {
             self.unreserve(number, &names);
             return true;

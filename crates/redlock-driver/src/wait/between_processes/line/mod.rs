@@ -172,7 +172,7 @@ impl LineNode {
         }
 
         // If the map is full, the failure is not stored. The next place for the key then costs one
-        // more failed command.
+        // more failed command. `Keys::All` is always stored, because it is a single entry.
         if pauses.len() < MAX_PLACES || keys == Keys::All {
             pauses.insert(keys, now.saturating_add(pause_after(cause)));
         }

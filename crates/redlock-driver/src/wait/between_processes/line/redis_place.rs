@@ -97,8 +97,8 @@ impl<R: Runtime> ScriptPlace<R> {
             Some(_) => false,
         };
         if !has_left || late.is_some() {
-            // The place would hold up the line until it expires. Its caller goes on to the next
-            // node meanwhile.
+            // A place that is still there, or that the `late` call makes, would hold up the line
+            // until it expires. A task removes it, so that the caller can go on to the next node.
             let _ = fork::spawn(&self.runtime.clone(), self.clean_up(late));
         }
 
@@ -162,6 +162,7 @@ impl<R: Runtime> ScriptPlace<R> {
             let PlaceRank { number, first } = reply.rank;
 
             // A place that the line has passed over gets a new number, and so another key to watch.
+            // One that took itself for the first has ended its watch, and needs a new one too.
             let has_new_number = self.number() != Some(number);
             if number == first {
                 watch = FirstWatch::Unneeded;
@@ -169,10 +170,10 @@ impl<R: Runtime> ScriptPlace<R> {
                 watch = self.watch(number);
             }
 
-            // A renewal also tells whether the resource is free, in case its watch has missed that.
             if self.rank != Some(reply.rank) {
                 self.report(reply.rank, positions);
             } else if reply.is_free {
+                // The caller's watch of the resource may have missed the release.
                 positions.send_free();
             }
 

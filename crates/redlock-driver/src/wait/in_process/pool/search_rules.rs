@@ -137,6 +137,7 @@ impl Search {
 
         let index = match self.again.pop_first() {
             Some(index) => index,
+            // `has_candidate` holds and both sets are empty, so the scan has budget left.
             None => self.advance_scan(),
         };
         Candidate {
@@ -183,8 +184,9 @@ impl Search {
             self.has_paused = true;
         }
 
-        // Callers past their deadline (*overdue* ones) give up only when the pool has been
-        // searched, or cannot be.
+        // Callers past their deadline (*overdue* ones) give up when the scan has paused, or the
+        // nodes are unreachable. A scan that keeps finding free resources never pauses, so they
+        // also check after each round whether they have seen enough.
         let ends_round = self.results.is_multiple_of(self.size);
         if self.has_paused || self.is_unreachable || ends_round {
             woken.extend(std::mem::take(&mut self.overdue).into_values());

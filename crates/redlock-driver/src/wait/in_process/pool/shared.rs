@@ -114,8 +114,8 @@ impl SharedSearch {
         Poll::Pending
     }
 
-    /// Assigns a resource to a caller without an attempt, or else wakes it when it is its turn. The
-    /// first caller that has to wait starts the task.
+    /// Assigns a resource to a caller without an attempt, or else keeps its waker for its turn. If
+    /// the pool has no task, a caller that has to wait is told to start it.
     pub(super) fn poll_step(&self, number: u64, cx: &Context<'_>) -> Result<CallerStep, Error> {
         // Declared here, so that it is dropped after the lock is released.
         let mut old_waker = None;
@@ -154,7 +154,8 @@ impl SharedSearch {
         });
     }
 
-    /// Gives the task the new leases, and wakes it at the next result.
+    /// Returns the phase of the search. Also gives the task the new leases, and keeps its waker for
+    /// the next result.
     pub(super) fn poll_phase(
         &self,
         leases: &mut impl Extend<LeaseEnd>,

@@ -137,8 +137,8 @@ impl Pool {
         self.search.update(|search| search.on_tick(scans));
     }
 
-    /// Reports a resource while its key is free at a majority. Returns `index` when too few nodes
-    /// report on it.
+    /// Reports a resource to the search while its key is free at a majority. Returns `index` when
+    /// fewer than a majority of the nodes have a watch left.
     async fn watch(&self, runtime: &impl Runtime, index: usize) -> usize {
         let key = &self.resources[index];
         let quorum = quorum(self.nodes.len());
@@ -152,6 +152,8 @@ impl Pool {
             let free = watches.iter().filter(|watch| watch.is_free).count();
             if free >= quorum {
                 let report = reporting.get_or_insert_with(|| Box::pin(self.report(runtime, index)));
+
+                // `report` never resolves, so this does not end the watch.
                 return report.poll_unpin(cx);
             }
 
