@@ -90,7 +90,8 @@ impl KeyReader {
     }
 
     /// Lists one page of the keys that begin with `prefix` and expire, without the places of
-    /// waiters.
+    /// waiters. `from` is the [`KeyPage::next`] of the page before. Waits for each reply for at
+    /// most `limit`.
     #[doc(hidden)]
     pub async fn list(
         &self,

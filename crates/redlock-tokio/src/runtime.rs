@@ -139,7 +139,7 @@ impl Tokio {
     async fn open_route(self, client: Client, route: Route) -> RedisResult<AdapterConnection> {
         let info = client.get_connection_info();
         if matches!(info.addr(), ConnectionAddr::TcpTls { .. }) {
-            // The client does the TLS handshake.
+            // The `redis` crate connects, because it does the TLS handshake.
             return Ok(dial_route(&client, &route).await?.into());
         }
 
@@ -147,6 +147,7 @@ impl Tokio {
         let stream = happy_eyeballs(&self, attempts).await?;
         set_tcp_options(&stream, info.tcp_settings())?;
 
+        // Tells the driver that the login begins, so that a timeout can name this step.
         route.reach(ConnectStep::Login);
         Ok(match route.pushes {
             Some(pushes) => listen(&self, &client, stream, pushes).await?.into(),

@@ -141,8 +141,8 @@ impl Request {
             Intent::CompareAndDelete { .. } => (Role::Release, None, None),
         };
 
-        // Only a fenced acquire proposes a fencing token. Its script for several keys always takes
-        // a proposal.
+        // Only a fenced acquire has a *proposal*: the lowest fencing token that it wants. Its
+        // script for several keys always takes one, and 0 stands for none.
         let has_several_keys = extras.resources.is_some();
         if fence.is_none() {
             extras.proposal = None;
@@ -190,7 +190,7 @@ impl Request {
                 self.description = &description::RAISE_COUNTER;
             }
             Override::TakeOver(_) if details.fence.is_some() => {
-                // This script always takes a proposal.
+                // This script always takes a proposal, and 0 stands for none.
                 details.extras.proposal.get_or_insert(0);
                 self.role = Role::Acquire;
                 self.description = &description::FENCED_TAKE_OVER;

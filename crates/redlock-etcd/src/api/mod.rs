@@ -108,12 +108,14 @@ pub(crate) async fn call<C: Call>(
     token: AuthToken,
 ) -> Result<C::Reply, Status> {
     if C::IS_STREAM {
-        let (open, mut replies) = Box::pin(open_stream(channel, C::PATH, request, token)).await?;
+        let (keep_open, mut replies) =
+            Box::pin(open_stream(channel, C::PATH, request, token)).await?;
         let reply = replies
             .message()
             .await?
             .ok_or_else(|| Status::unavailable("no reply"))?;
-        drop(open);
+        // The reply is here, so the stream of requests can end.
+        drop(keep_open);
         // A stream that is dropped before its end is reset, and etcd counts it as cancelled.
         let _ = replies.message().await;
         return Ok(reply);
@@ -144,12 +146,12 @@ pub(crate) async fn watch(
     let create = WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest { key })),
     };
-    let (open, responses) =
+    let (keep_open, responses) =
         open_stream(channel, "/etcdserverpb.Watch/Watch", create, token).await?;
 
     // The closure keeps the sender, and with it the watch, for as long as the stream exists.
     Ok(Box::pin(responses.inspect(move |_| {
-        let _owned_by_the_stream = &open;
+        let _owned_by_the_stream = &keep_open;
     })))
 }
 
@@ -167,7 +169,7 @@ async fn open_stream<T: Message + 'static, R: Message + Default + 'static>(
     let mut client = Grpc::new(channel);
     ready(&mut client).await?;
 
-    let (open, dropped) = oneshot::channel();
+    let (keep_open, dropped) = oneshot::channel();
     let requests = stream::iter([request])
         .chain(stream::pending())
         .take_until(dropped);
@@ -177,7 +179,7 @@ async fn open_stream<T: Message + 'static, R: Message + Default + 'static>(
     let codec = ProstCodec::<T, R>::default();
     let responses = client.streaming(request, path, codec).await?;
 
-    Ok((open, responses.into_inner()))
+    Ok((keep_open, responses.into_inner()))
 }
 
 async fn ready(client: &mut Grpc<Channel>) -> Result<(), Status> {

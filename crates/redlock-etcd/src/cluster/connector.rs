@@ -78,6 +78,7 @@ impl Connector {
         let may_fall_back = true;
         let resolved = self.resolver.resolve(
             &self.runtime,
+            // `EtcdNode` refuses a URL without a port.
             (host, uri.port_u16().unwrap_or(0)),
             look_up,
             may_fall_back,

@@ -198,7 +198,8 @@ impl Cluster {
                 return reply.await;
             };
 
-            // After the restore of a backup, requests with an older token get no reply at all.
+            // After the restore of a backup, requests with an older token get no reply at all. If
+            // etcd has authentication disabled, `token` is `None`, and there is none to replace.
             let replaced = async {
                 let interval = reply_timeout(self.runtime.now(), end);
                 auth.silence(&token, &self.runtime, interval).await;

@@ -107,7 +107,8 @@ impl Releases {
         let keys = Arc::clone(&release.resources);
 
         // A later acquire waits for this release. Tasks may start in any order, so it is marked
-        // here and not in the future.
+        // here and not in the future. A refused acquire has stored nothing, so no acquire needs to
+        // wait for its release.
         let mut state = self.lock();
         let was_refused = state.take_refused(release.token);
         let under_way = if was_refused {

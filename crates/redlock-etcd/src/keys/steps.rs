@@ -239,6 +239,8 @@ impl Keys {
         let mut delete = transaction::delete(keys.iter().map(|key| key.as_bytes()), value);
 
         loop {
+            // Unlike `self.change`, this does not check the revision. A delete gives out no fencing
+            // token, so it is safe after the restore of a backup too.
             let reply = match self.cluster.change(&delete, tries, end).await {
                 Err(error) if error.says("database space exceeded") => {
                     return self.end_lease(keys, value, tries, end).await;
@@ -331,6 +333,7 @@ impl Keys {
                 "the operating system has no random numbers",
             ))
         })?;
+        // For the id 0, etcd would choose one itself.
         let id = i64::try_from(random >> 1).unwrap_or(i64::MAX).max(1);
 
         // Whole seconds, rounded up.
@@ -341,6 +344,7 @@ impl Keys {
             // The same request was executed before.
             Err(error) if error.says("lease already exists") => Ok(id),
             Err(error) => {
+                // etcd may have granted it all the same.
                 self.revoke(id);
                 Err(error)
             }

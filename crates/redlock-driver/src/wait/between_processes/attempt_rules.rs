@@ -283,7 +283,8 @@ impl WaitMachine {
     /// nodes.
     pub(super) fn on_attempt_failed(&mut self, now: Instant, votes: Votes, waiters: u32) {
         // If thousands of callers asked in each `retry_delay`, they would take the processor from
-        // renewals.
+        // renewals. The pause grows with their number, so that together they make about two
+        // attempts in each `MOMENT`.
         let excess_waiters = waiters.saturating_sub(MAX_UNPACED_WAITERS);
         self.paced_until = Some(now.saturating_add(MOMENT * excess_waiters / 2));
 

@@ -160,6 +160,8 @@ impl LineNode {
     /// Avoids the node after a failure: for this key after an error reply, for its slot on a
     /// cluster, and otherwise for all keys.
     fn avoid(&self, now: Instant, key: &Arc<str>, cause: &Cause) {
+        // A server that replies with an error may still serve other keys, and so may the other
+        // shards of a cluster.
         let keys = match cause.code() {
             Some(_) => Keys::One(Arc::clone(key)),
             None if self.node.is_cluster() => Keys::Slot(hash_slot(key.as_bytes())),

@@ -325,13 +325,15 @@ fn parse(reply: Result<Reply, Fault>) -> Result<PlaceReply, Cause> {
 
     Ok(PlaceReply {
         rank: PlaceRank { number, first },
+        // The script passes over expired places, so this is never negative.
         first_ttl: Duration::from_millis(first_ttl.unsigned_abs()),
         is_free: is_free == 1,
     })
 }
 
-/// Tells the `count` places behind the first one that they are first too. That lasts for up to two
-/// renewals.
+/// Tells the `count` places behind the first one that they are first too, for a queue that has an
+/// item for each. The order of the line stays, so a place is behind again at its first renewal
+/// after its `:first` key has expired.
 pub(crate) async fn wake_line(
     runtime: &impl Runtime,
     node: &Node,

@@ -193,7 +193,7 @@ impl Search {
         }
     }
 
-    /// Keeps a failure for the callers that give up.
+    /// Keeps a failure for the callers that give up, and doubles the backoff after a lost race.
     fn on_failure(&mut self, candidate: Candidate, failure: NotAcquired) {
         // The resource was free, so another process may have been faster.
         if candidate.is_reported {

@@ -166,6 +166,7 @@ impl SharedSearch {
             return PoolPhase::Closed;
         }
 
+        // Unlike the wakers of callers, the old one of the task is dropped under the lock.
         state.task_waker = Some(cx.waker().clone());
         leases.extend(state.leases.drain(..));
 
