@@ -169,7 +169,7 @@ impl Settlement {
         if self.has_common_order {
             now
         } else {
-            now.saturating_add(self.part_of(now, longest))
+            now.saturating_add(self.random_up_to(now, longest))
         }
     }
 
@@ -263,7 +263,7 @@ impl Settlement {
             self.end
         } else {
             let pause = self.pause_while_holding(first).min(max_pause);
-            let jitter = self.part_of(now, pause / 2);
+            let jitter = self.random_up_to(now, pause / 2);
             now.saturating_add(pause + jitter)
         };
 
@@ -334,7 +334,7 @@ impl Settlement {
     }
 
     /// Returns a uniform random duration from zero to `span`.
-    fn part_of(&self, now: Instant, span: Duration) -> Duration {
+    fn random_up_to(&self, now: Instant, span: Duration) -> Duration {
         let span = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
         let mut random = SmallRng::seed_from_u64(self.seed ^ now.since_epoch().as_nanos() as u64);
         Duration::from_nanos(random.random_range(0..=span))

@@ -138,6 +138,7 @@ impl Problem {
             CauseKind::Unreachable
         };
 
+        // The table is in the order of the variants.
         let (_, _, text) = TABLE[self as usize];
         let cause = if text.is_empty() {
             Cause::new(kind)
@@ -178,11 +179,12 @@ impl Problem {
 
         let code = text.split(' ').next().unwrap_or_default();
         match code {
-            // From the scripts for fencing tokens, whose replies are released formats, and from
+            // From the scripts for fencing tokens, whose error texts must not change, and from
             // `INCR` in them.
             "ERR" if has(&["fencing counter", "not an integer", "overflow"]) => Self::NoCounter,
             // `unknown command 'EVALSHA'`, or the text of a hosted server.
             "ERR" if has(&["EVAL"]) => Self::NoEval,
+            // A sentinel, for example, lacks the commands that read a key.
             "ERR" if has(&["unknown command"]) && has(&["GET", "PTTL"]) => Self::UnknownRead,
             _ => TABLE
                 .iter()

@@ -4,8 +4,8 @@ use super::{Cause, CauseKind, ConnectStep, Problem};
 use crate::command::ErrorClass;
 
 impl Cause {
-    /// Returns what to do about this error of a server. Returns `None` if the cause is not a
-    /// server's error, or if no remedy is known.
+    /// Returns what to do about an error of a server, or about a server that refuses scripts or
+    /// more connections. Returns `None` for other causes, or if no remedy is known.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         if self.kind == CauseKind::NoScripts {

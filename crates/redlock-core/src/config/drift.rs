@@ -47,6 +47,7 @@ impl DriftFactor {
     /// # Errors
     /// [`ConfigError::DriftFactor`] for NaN, infinities, negative values, and 1 or more.
     pub fn new(factor: f64) -> Result<Self, ConfigError> {
+        // `-0.0` counts as negative, but the range contains it, because it equals `0.0`.
         let is_negative_zero = factor == 0.0 && factor.is_sign_negative();
         if !(0.0..1.0).contains(&factor) || is_negative_zero {
             return Err(ConfigError::DriftFactor { value: factor });

@@ -212,6 +212,7 @@ impl QuorumError {
     pub(super) fn write_as(&self, wording: Wording, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let [only] = self.nodes.as_slice() {
             return match &only.outcome {
+                // A refusal is about the key and not about the server, which is not named.
                 Outcome::No => wording.write_outcome(only, f),
                 Outcome::Fault(fault) if is_silent_server(&only.name, fault.cause()) => {
                     write!(f, "{} does not answer", server_at(&only.name))?;

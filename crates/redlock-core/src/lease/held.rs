@@ -75,7 +75,9 @@ impl LeaseMachine {
             queued: None,
             prepares_hand_over: false,
         };
+        // `max_hold` may end the lease before its validity does.
         let valid_until = held.end();
+        // Until this time the keys stay, even if the lease ends.
         self.keep_until = config
             .hold_at_least()
             .map(|span| self.now.saturating_add(span));
@@ -296,6 +298,7 @@ impl LeaseMachine {
             let soon = self.now.saturating_add(third.max(MIN_PAUSE));
             held.renew_at = held.renew_at.map(|renew_at| renew_at.min(soon));
         }
+        // No extension is queued: `extend` queues one only behind a renewal.
         self.round.live = false;
     }
 
@@ -344,6 +347,7 @@ impl LeaseMachine {
             interval.map(|interval| self.round.started.saturating_add(interval).max(soonest));
     }
 
+    /// Ends the round, and starts the extension that has waited for it, if there is one.
     fn begin_queued_extension(&mut self) {
         self.round.live = false;
         if let Phase::Held(held) = &mut self.phase

@@ -35,6 +35,7 @@ impl Server<'_> {
                     counter.into()
                 };
 
+                // The script writes an unchanged counter too, so that a `WAIT` covers the number.
                 self.check_writable()?;
                 let expires = None;
                 self.keys.put(fence, raised, expires);

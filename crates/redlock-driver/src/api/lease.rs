@@ -179,6 +179,8 @@ impl<R: Runtime> Lease<R> {
             }
         });
 
+        // If the lease is lost already, this yields once, so that a loop around `run` does not
+        // block its runtime.
         cooperative(pin!(call)).await
     }
 

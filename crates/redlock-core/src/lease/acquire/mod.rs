@@ -56,6 +56,7 @@ impl LeaseMachine {
         self.input(now, |machine| match &machine.phase {
             Phase::Idle | Phase::Releasing => {}
             Phase::Acquiring(acquiring) => {
+                // In the other stages, each attempt so far has failed and started its cleanup.
                 if matches!(acquiring.stage, Stage::Attempting(_)) {
                     let count_replies = false;
                     machine.start_cleanup(count_replies);
@@ -93,6 +94,8 @@ impl LeaseMachine {
             }
             Phase::Acquiring(_) | Phase::Held(_) | Phase::Releasing => return Err(AlreadyHeld),
         }
+        // The last acquire may have been a take-over, whose commands replace the token of a lease
+        // that was handed over. The commands from here on are ordinary acquires.
         self.end_take_over();
 
         self.phase = Phase::Acquiring(Acquiring {
@@ -400,6 +403,7 @@ impl LeaseMachine {
     /// Reports a failed attempt that another one follows.
     fn report_attempt(&mut self, attempt: u32, retry_at: Instant) {
         let report = self.attempt_report();
+        // Only an attempt that got different fencing numbers has no obstacle.
         let reason = report
             .obstacle()
             .map_or(NotAcquiredReason::FencingDisagreement, Into::into);

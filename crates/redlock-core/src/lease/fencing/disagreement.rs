@@ -118,23 +118,26 @@ impl LeaseMachine {
             return;
         };
 
+        // The raises are queued as fenced acquires. For the commands in `step.ids`, the driver
+        // sends the script that raises the counter in their place.
         let raise = Broadcast {
             deadline: self.round.deadline,
             kind: Kind::FencedAcquire,
             ..self.broadcast()
         };
-        for (node, next) in self.nodes.iter_mut().zip(0_u8..) {
+        for (node, index) in self.nodes.iter_mut().zip(0_u8..) {
             let Some(given) = node.vote.number().filter(|given| *given != step.number) else {
                 continue;
             };
+            // A larger number has come after the choice, or exceeds `LARGEST_RAISE`.
             node.vote = if given > step.number {
                 // This counter has passed the chosen number, so the node may have given that number
                 // to an earlier holder. With its vote, two leases could get the same fencing token.
                 VoteState::not_counted("its fencing number is larger than the one that was chosen")
             } else if self.now < raise.deadline {
                 let to_this_node = Broadcast {
-                    next,
-                    end: next.saturating_add(1),
+                    next: index,
+                    end: index.saturating_add(1),
                     ..raise
                 };
                 VoteState::Pending(self.outbox.push_commands(to_this_node))
@@ -143,8 +146,7 @@ impl LeaseMachine {
             };
         }
 
-        // The raises are queued as fenced acquires. This range of command ids marks them, so that
-        // the driver sends the script that raises the counter in their place.
+        // Mark the commands that were just queued as raises.
         step.ids.end = self.outbox.next_id();
         self.overrides.get_or_insert_default().second_step = Some(step);
     }

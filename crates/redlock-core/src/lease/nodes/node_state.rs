@@ -162,6 +162,8 @@ impl NodeState {
             Vote::Yes(_) => {
                 self.reported_missing = false;
                 self.key = KeyState::Granted;
+                // A repair stays pending: the key may be from the acquire, and the repair could
+                // still store it again after a delete.
                 if !self.repairing {
                     self.pending_id = NO_COMMAND;
                 }

@@ -83,6 +83,7 @@ impl LeaseMachine {
     /// replies are votes in the current round.
     pub(super) fn start_cleanup(&mut self, count_replies: bool) {
         self.record_early_end();
+        // `broadcast` makes a delete. After an early end, `delay` turns it into a delayed release.
         let broadcast = delay(self.broadcast(), self.early_end.as_deref(), self.now);
         // By then a key that was set before the deadline has expired, on any clock within the
         // drift.

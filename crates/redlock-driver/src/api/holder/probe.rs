@@ -40,7 +40,8 @@ impl<R: Runtime> HolderReader<R> {
         let nodes = &self.context.nodes;
 
         // Keys that a node has refused earlier get trials too, because they may be on another
-        // shard, or have other access rules. This key gets its trial below in any case.
+        // shard, or have other access rules. `open` lists them with their nodes. This key gets its
+        // trial below in any case.
         let mut refused = self.context.refusals.open();
         refused.retain(|(_, key)| *key != self.key);
 
@@ -143,6 +144,8 @@ impl<R: Runtime> HolderReader<R> {
             return None;
         }
 
+        // No state machine awaits the reply, so the ids are placeholders. With the shortest ttl,
+        // the key needs no release.
         let set = Request::from(Command {
             id: CommandId::new(0),
             node: NodeId::new(0),

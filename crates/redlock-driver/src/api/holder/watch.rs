@@ -85,6 +85,8 @@ async fn next_change<R: Runtime>(
             (state, _) => return state,
         }
 
+        // A new watch first reports the present state of the key. That causes another read, which
+        // finds a change between the read above and the start of the watch.
         if reader.defaults.config().wake_on_release() {
             for (hints, node) in hints.iter_mut().zip(nodes.iter()) {
                 if hints.watch.is_none() {

@@ -134,6 +134,7 @@ impl<R: Runtime> Acquirer<R> {
         part_of: Option<Instant>,
     ) -> Result<Lease<R>, Error> {
         self.context.check_process()?;
+        // If the user's event listener is far behind, it catches up before more events are added.
         self.context.wait_for_listener().await;
 
         // If clients split the votes of the nodes, all are refused, and must ask again. But a
@@ -165,6 +166,7 @@ impl<R: Runtime> Acquirer<R> {
             acquired => acquired,
         };
 
+        // The listener gets the events of this acquire before the caller gets its result.
         self.context.flush_events().await;
         self.explain(acquired).await
     }
@@ -320,6 +322,7 @@ impl<R: Runtime> Acquirer<R> {
             acquired.await?;
         }
 
+        // A lease may have a task while it waits. Wake it, so that it sees that the wait is over.
         lease.notify_watcher();
         Ok(handle)
     }

@@ -9,8 +9,8 @@ use super::Lock;
 use crate::runtime::{Runtime, timeout};
 
 /// Calls `acquire` again for as long as it fails because sentinels are replacing the primary of one
-/// of `locks`, for [`MAX_COPY_TIME`] at most. `error_of` finds the error of the lock in that of the
-/// call.
+/// of `locks`, for [`MAX_FAILOVER_TIME`] at most. `error_of` finds the error of the lock in that of
+/// the call.
 ///
 /// Repetitions end after half of `hold_at_least`. A client that has begun a little earlier may have
 /// done the work, and its keys expire before our whole span is over.
@@ -37,7 +37,7 @@ pub(crate) async fn across_failover<R: Runtime, T, E, F: Future<Output = Result<
 
         // A repetition is of no use if another client has the resource, if the failure has
         // outlasted the time that a failover needs, or if there was no failover.
-        if failure.is_taken() || waited >= MAX_COPY_TIME || !had_failover(locks) {
+        if failure.is_taken() || waited >= MAX_FAILOVER_TIME || !had_failover(locks) {
             return result;
         }
 
@@ -70,7 +70,9 @@ fn shortest_hold<R: Runtime>(locks: &[Lock<R>]) -> Option<Duration> {
 fn had_failover<R: Runtime>(locks: &[Lock<R>]) -> bool {
     // That attempt may have begun one timeout ago.
     let span = match locks.first().map(Lock::config) {
-        Some(Ok(config)) if config.replicas() > 0 => MAX_COPY_TIME.max(config.operation_timeout()),
+        Some(Ok(config)) if config.replicas() > 0 => {
+            MAX_FAILOVER_TIME.max(config.operation_timeout())
+        }
         Some(Ok(config)) => config.operation_timeout(),
         Some(Err(_)) | None => Duration::ZERO,
     };
@@ -84,6 +86,6 @@ fn had_failover<R: Runtime>(locks: &[Lock<R>]) -> bool {
 /// If replicas must confirm, there are no leases until enough replicas have copied the new primary.
 /// Sentinels make the old primary a replica after 10 to 20 s, and Redis 7 begins a copy 5 s after
 /// it is asked for.
-const MAX_COPY_TIME: Duration = Duration::from_secs(30);
+const MAX_FAILOVER_TIME: Duration = Duration::from_secs(30);
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);

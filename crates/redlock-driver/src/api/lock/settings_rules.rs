@@ -112,7 +112,8 @@ pub(super) fn always_fenced(
     spec: LeaseSpec,
     acquirer: &Acquirer<impl Runtime>,
 ) -> Result<LeaseSpec, Error> {
-    // Such a token does not follow the clock, so a lock that asks for that gets none, or an error.
+    // Such a token does not follow the clock, so a lock that asks for that gets an error on etcd,
+    // whose cluster is one node, and no token on other transports.
     if spec.config().fencing_by_clock() {
         let is_refused = acquirer
             .context()
