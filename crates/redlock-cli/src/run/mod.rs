@@ -56,6 +56,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
         wait: args.lease.wait,
         has_timeout: args.nodes.timeout.is_some(),
         at_least: args.at_least,
+        // A taken resource is reported only on a terminal or with `--verbose`.
         always_reports: false,
         store: store.clone(),
         reporter: &reporter,
@@ -94,10 +95,15 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
     };
 
     // Do the work, and close the manager. That repeats an unconfirmed release, so only afterwards
-    // does `closed` read whether it has succeeded.
+    // does `check_release` read whether it has succeeded.
     let mut interrupt = None;
-    let closed = unconfirmed.check(store.clone(), manager.config());
-    let result = block_on(wait::close_after(&manager, work, closed, &mut interrupt));
+    let check_release = unconfirmed.check(store.clone(), manager.config());
+    let result = block_on(wait::close_after(
+        &manager,
+        work,
+        check_release,
+        &mut interrupt,
+    ));
 
     unconfirmed.report(&reporter);
     let code = result.unwrap_or_else(|failure| {

@@ -74,7 +74,9 @@ impl Session<'_> {
         terminal: Option<Terminal>,
         signals: &mut Signals,
     ) -> Result<End, Failure> {
-        let has_terminal =
+        // The command starts in the foreground if we are there, except in a pipeline, whose other
+        // programs may need the terminal.
+        let foreground =
             terminal.as_ref().is_some_and(Terminal::is_ours) && terminal::is_stdin_and_stdout();
         let not_started = |code| {
             Ok(End {
@@ -84,7 +86,7 @@ impl Session<'_> {
             })
         };
 
-        let mut guardian = match self.start(lease, has_terminal, signals) {
+        let mut guardian = match self.start(lease, foreground, signals) {
             Ok(guardian) => guardian,
             Err(failure) => {
                 self.reporter.print(format!(
@@ -111,7 +113,7 @@ impl Session<'_> {
             guardian,
             group,
             terminal,
-            has_terminal,
+            has_terminal: foreground,
             lease,
             on_lost: self.args.on_lost,
             reporter: self.reporter,

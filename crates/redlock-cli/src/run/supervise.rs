@@ -174,6 +174,8 @@ impl Supervisor<'_> {
         {
             signals.note_interrupt(Interrupt {
                 signal,
+                // The terminal has signalled no group in place of ours, so we do not signal our
+                // caller.
                 has_missed_caller: false,
             });
         }

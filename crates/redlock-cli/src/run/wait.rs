@@ -70,12 +70,12 @@ async fn next_late_termination(signals: &mut Signals) {
     }
 }
 
-/// Listens for signals, does the work, closes the manager, and then awaits `closed`. Sets
+/// Listens for signals, does the work, closes the manager, and then awaits `after_close`. Sets
 /// `interrupt` if Ctrl-C or Ctrl-\ was typed meanwhile.
 pub(super) async fn close_after(
     manager: &Manager,
     work: impl AsyncFnOnce(&mut Signals) -> Result<Code, Failure>,
-    closed: impl Future<Output = ()>,
+    after_close: impl Future<Output = ()>,
     interrupt: &mut Option<Interrupt>,
 ) -> Result<Code, Failure> {
     let mut signals =
@@ -85,7 +85,7 @@ pub(super) async fn close_after(
     // `close` waits for replies to deletes. A further signal ends that wait, and the remaining keys
     // expire.
     tokio::select! {
-        () = manager.close().then(|()| closed) => {}
+        () = manager.close().then(|()| after_close) => {}
         () = next_late_termination(&mut signals) => {}
     }
 

@@ -42,6 +42,7 @@ pub(crate) fn run(args: &ListArgs) -> Result<Code, Failure> {
         let mut failure = listing.store.failure("the list is not complete", &scans);
         let mut causes = listing.failed.values();
         if causes.any(|cause| cause.code() == Some("NOPERM")) {
+            // After `NOPERM`, the message ends with the advice to grant the user ACL permissions.
             failure.message += " (SCAN, PTTL, GETRANGE, GET), and name its keys with --prefix";
         }
         return Err(failure);

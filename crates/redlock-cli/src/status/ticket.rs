@@ -1,4 +1,6 @@
 //! `redlock status --ticket`: says whether the lease of a ticket still holds.
+//!
+//! A *ticket* is what `redlock acquire` prints, so that later commands can refer to its lease.
 
 use std::time::Duration;
 

@@ -58,10 +58,12 @@ impl Store {
         }
     }
 
-    /// Reads the key of a resource on the connections of `manager`, so that a standby needs no
-    /// further one. For etcd, this is [`status`](Self::status).
+    /// Reads the key of a resource on the connections of `manager`, so that a program that waits
+    /// for the lease needs no further one. `manager` must have the same nodes in the same order.
+    /// For etcd, this is [`status`](Self::status).
     pub(crate) async fn status_through(&mut self, manager: &Manager, resource: &str) -> Status {
-        if self.nodes.iter().any(|node| node.redis().is_err()) {
+        let has_etcd = self.nodes.iter().any(|node| node.redis().is_err());
+        if has_etcd {
             return self.status(resource).await;
         }
 

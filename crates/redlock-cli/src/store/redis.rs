@@ -142,6 +142,8 @@ impl RedisStore {
             keys.map(|keys| (keys, connection)).map_err(cause)
         };
 
+        // On a cluster, a new connection goes to the shard of the first key. Commands for other
+        // shards are redirected.
         let kept = self.connection.take();
         let (keys, connection) = self.on_connection(first, limit, kept, read_all).await?;
         self.connection = Some(connection);
@@ -194,8 +196,8 @@ impl RedisStore {
     }
 
     /// Finds the keys whose names are `prefix` and then match the pattern `rest`, and passes them
-    /// to `found` in batches, until that returns false. A primary that fails does not keep the keys
-    /// of the others from being found.
+    /// to `found` in batches. If that returns false, the scan goes on with the next primary. A
+    /// primary that fails does not keep the keys of the others from being found.
     pub(crate) async fn scan_names(
         &self,
         prefix: &str,

@@ -22,6 +22,7 @@ pub(super) fn key(
         Reply::Error(error) if error.code() == "NOPERM" => Some(Expiry::Unknown),
         other => return Err(cause(other)),
     };
+    // `None` means that `PTTL` has found no key: it has gone since `GET`.
     Ok(expiry.map(|expiry| Key { value, expiry }))
 }
 

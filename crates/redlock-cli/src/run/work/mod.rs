@@ -145,6 +145,8 @@ impl Work {
     fn sort(&mut self, table: Table, is_daemon: impl Fn(&Process) -> bool) {
         self.root = table.root.pid;
         self.group_state = table.group;
+        // The command has inherited the group and session of this process, so neither marks an
+        // orphan as coming from a daemon.
         self.own_ids.extend([table.root.group, table.root.session]);
 
         let listed: BTreeSet<_> = table.processes.iter().map(|process| process.pid).collect();

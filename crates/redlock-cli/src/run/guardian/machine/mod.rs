@@ -196,9 +196,10 @@ impl Machine {
     /// Takes the table that [`tick`](Self::tick) has asked for, and does what is due.
     pub(super) fn on_table(&mut self, table: Table, now: Duration) {
         // After a signal or the end of the command, a new orphan may only have lost its parent to
-        // that. So it does not count as a daemon.
+        // that. So `refresh` keeps it in the work, while `note_daemons` takes it for a daemon.
         if self.end.is_some() || self.sender.may_be_stopping(now) {
             self.work.refresh(table);
+            // The exception is a daemon that a signal handler has started in a new session.
             self.sender.detach_new_daemons(&mut self.work);
         } else {
             self.work.note_daemons(table);
@@ -357,6 +358,7 @@ impl Machine {
         self.sender.on_command_end(status, now);
 
         // A signal from another program stops the job too, so what the command leaves must end.
+        // `ends_by_default` holds only for signals that we forward, so not for SIGSEGV or SIGKILL.
         if let Status::Killed(number) = status
             && ends_by_default(number)
             && let Some(signal) = Signal::from_named_raw(number)

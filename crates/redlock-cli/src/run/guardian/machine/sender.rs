@@ -65,6 +65,8 @@ impl Sender {
         } else if !ends_by_default(signal.as_raw()) {
             self.other = sent;
         } else if work.has_command() || self.is_stopping() {
+            // Even after the end of the command, it does not replace a stop, whose signal new
+            // orphans still have to get.
             self.reload = sent;
         } else {
             // The command has ended while the signal was on its way, so nothing is left to reload.

@@ -274,6 +274,7 @@ impl Watch {
                 None => self.on_child_stopped(child, status),
             }
 
+            // If the command's group has ended with this child, forget its id, which may be reused.
             self.system.check_group();
             self.machine.handle(Input::ChildChanged, now());
         }
@@ -305,7 +306,8 @@ impl Watch {
             return;
         }
 
-        // A key may have ended the command, so the machine must learn of keys first.
+        // A key may have ended the command, so the machine must learn of keys first. Then the
+        // listener must end, because it keeps the command's group in existence.
         self.command = None;
         self.read_keys();
         self.end_listener();

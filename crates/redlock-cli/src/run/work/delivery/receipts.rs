@@ -144,6 +144,7 @@ fn processes_in_order(work: &Work) -> Vec<&Process> {
     let mut stack = Vec::new();
     let mut children: BTreeMap<i32, Vec<&Process>> = BTreeMap::new();
     for process in oldest_first {
+        // The roots are the processes without a parent in the work, which includes the command.
         if work.is_orphan(process) {
             stack.push(process);
         } else {

@@ -82,7 +82,9 @@ impl Router {
                 continue;
             };
 
-            // In `pg_dump > >(upload)`, the reader is a child of `pg_dump`, and must be stopped.
+            // With `Main`, the reader of the command is spared, whatever that runs. With `Program`,
+            // only that of a shell is: in `pg_dump > >(upload)`, the reader is a child of
+            // `pg_dump`, and must be stopped.
             let keeps_its_reader = match self.scope {
                 Scope::Main => work.is_command(parent),
                 Scope::Program => parent.is_shell,
@@ -193,7 +195,7 @@ impl Router {
             Scope::Program => self.route_below_program(parent, child),
 
             Scope::Group if child.group != parent.process.group => None,
-            Scope::Group | Scope::All => Some(self.route_for_all(parent)),
+            Scope::Group | Scope::All => Some(self.route_in_wide_scope(parent)),
         }
     }
 
@@ -213,8 +215,8 @@ impl Router {
             Route::Presumed => Forwarder::Wrapper,
             Route::Unknown => Forwarder::Unknown,
         };
-        // Such a shell survives the signal, and goes on waiting for its command. Any other dies of
-        // it, and its commands become due as orphans.
+        // A shell that handles or ignores the signal goes on waiting for its command. Any other
+        // dies of it, and its commands become due as orphans.
         if shell.handles(self.signal) || shell.ignores(self.signal) {
             self.scripts.add(shell, forwarder, child);
         }
@@ -242,12 +244,15 @@ impl Router {
         }
     }
 
-    /// Returns the route of a process whose parent decides about it. A reload is not followed.
+    /// Returns the route of a process whose parent decides about it. A signal after which a service
+    /// may work on, such as SIGHUP, is not followed.
     fn route_of_worker(&self) -> Option<Route> {
         STOPS.contains(&self.signal).then_some(Route::Unknown)
     }
 
-    fn route_for_all(&self, parent: Reached<'_>) -> Route {
+    /// Returns the route of a child that `Group` or `All` includes. This program signals it, unless
+    /// the guardian of an inner `redlock run` does.
+    fn route_in_wide_scope(&self, parent: Reached<'_>) -> Route {
         let is_inner_guardian = parent.process.name == GUARDIAN_NAME;
         let is_inner_script = parent.route == Route::InnerGuardian && parent.process.is_shell;
 

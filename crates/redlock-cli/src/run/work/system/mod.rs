@@ -39,6 +39,8 @@ impl System {
 
     /// Reads the descendants of this process, and the state of the command's group.
     pub(crate) fn read(&mut self, detail: Detail) -> Table {
+        // If the group is gone, forget its id before the search uses it. The table gets the state
+        // of the group after the search.
         self.check_group();
         let mut processes = self
             .search

@@ -140,9 +140,9 @@ fn parse(line: &str) -> Option<Process> {
     // The name may contain spaces and parentheses.
     let (pid, rest) = line.split_once(" (")?;
     let (name, rest) = rest.rsplit_once(") ")?;
+    // The manual page counts from 1. We need the 32 fields from 3, the state, to 34.
     let fields: Vec<_> = rest.split(' ').take(32).collect();
 
-    // The manual page counts from 1, and the state is field 3.
     let field = |number: usize| fields.get(number - 3);
     let threads = field(20)?.parse().ok()?;
     Some(Process {

@@ -171,8 +171,9 @@ impl Search {
                 continue;
             };
 
-            // A process is no descendant if it is older than this one, or if its parent is none.
-            // The latter holds only for a subreaper: otherwise our orphans get such a parent too.
+            // A process is no descendant if it is older than this one, or a child of one of
+            // `others`. The latter holds only for a subreaper: otherwise our orphans get such a
+            // parent too.
             let is_below_other = self.adopts_orphans && self.others.contains_key(&process.parent);
             if process.started < self.root.started || is_below_other {
                 self.others.insert(pid, inode);
@@ -294,10 +295,13 @@ mod tests {
     fn list_of_all_processes_has_a_child_but_not_that_of_an_earlier_process_with_the_same_id() {
         let mut child = Command::new("sleep").arg("600").spawn().unwrap();
         let pid = child.id().try_into().unwrap();
-        let results = [0, 1_000_000].map(|later| {
+        // If the root seems to have started after the child, the child counts as that of an earlier
+        // process with its id. Each result says whether the child is found, and whether our parent
+        // is.
+        let results = [0, 1_000_000].map(|added_ticks| {
             let mut search = Search::new(pid, true);
             let mut found = Found::new();
-            search.root.started += later;
+            search.root.started += added_ticks;
             search.add_from_all_processes(&mut found, None);
             (
                 found.contains_key(&pid),
