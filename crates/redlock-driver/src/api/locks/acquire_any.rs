@@ -47,8 +47,8 @@ impl<R: Runtime> Choice<'_, R> {
     /// Acquires one resource, in the way that suits the caller's time and the number of resources.
     pub(super) async fn acquire(&self) -> Result<Lease<R>, Error> {
         if self.max_wait().is_zero() {
-            // Locks for which others should go first are tried last. The closure runs at most once
-            // for each lock.
+            // Locks for which others should go first are tried last. Asking for the precedence also
+            // continues the series, so the key is cached: each lock is asked once at most.
             let mut locks = self.shuffled();
             locks.sort_by_cached_key(|lock| {
                 let precedence = lock.try_continue_series(self.begun);

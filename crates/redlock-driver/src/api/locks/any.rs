@@ -262,6 +262,7 @@ impl<R: Runtime> AnyLock<R> {
     async fn choose_and_acquire(&self, mode: AcquireMode) -> Result<Lease<R>, Error> {
         let config = self.config()?;
         let first = self.locks.first().ok_or_else(no_resource)?;
+        // A forked child must not use the state of its parent.
         first.acquirer().context().check_process()?;
 
         let runtime = first.runtime();
@@ -277,6 +278,8 @@ impl<R: Runtime> AnyLock<R> {
         let acquired = choice.acquire().await;
 
         first.count_wait(choice.begun, acquired.as_ref().err());
+        // Several leases may have been acquired. Only for the one that the caller gets does
+        // `hold_at_least` apply, and the time for which it is held count in the statistics.
         acquired.map(Lease::part_into_use)
     }
 }

@@ -37,13 +37,14 @@ pub(crate) async fn while_confirmed<R: Runtime>(
         let has_progress = new_counts.has_progress_since(&counts);
         counts = new_counts;
 
-        // During a failover the deletes wait for the new primary, which is named later than one
-        // `limit`.
+        // During a failover the deletes wait for the new primary, which may be named later than one
+        // `limit`. So the wait goes on if a failover was under way within the last `limit`.
         let awaits_primary = now >= end
             && now.saturating_since(begun) < MAX_FAILOVER
             && all_nodes(contexts).any(|node| node.had_failover(limit));
 
         let gets_more_time = has_progress || awaits_primary;
+        // With a limit of zero there is no time to add, and the loop would spin.
         if gets_more_time && !limit.is_zero() {
             end = now.saturating_add(limit);
         } else if now >= end {

@@ -101,6 +101,7 @@ impl<R: Runtime> Manager<R> {
             .into_iter()
             .map(|node| node.into_node(&runtime)?.check_replicas(&config))
             .collect::<Result<Vec<_>, _>>()?;
+        // `new` refuses an even number. It accepts one node, which is too few for Redlock.
         if nodes.len() < 3 {
             return Err(ConfigError::NodeCount { given: nodes.len() });
         }
@@ -408,8 +409,8 @@ impl<R: Runtime> Manager<R> {
         let (sender, closed) = oneshot::channel();
         let finish = async move {
             let settled = async {
-                // The first poll ends the pause of a node that is down. The end of a claim may wait
-                // for that.
+                // The first poll ends the pause of a node that is down. The end of a claim (the
+                // lease on an item of a queue) may wait for that.
                 for node in &nodes {
                     let _ = node.settled().now_or_never();
                 }
@@ -417,6 +418,7 @@ impl<R: Runtime> Manager<R> {
                 // In this order: the last deletes are known when the last lease has ended.
                 join_all(idle).await;
                 join_all(nodes.iter().map(Node::settled)).await;
+                // The managers also give up their places in the lines of those that wait for a key.
                 join_all(lines.iter().map(|lines| lines.left(&runtime))).await;
             };
             close::while_confirmed(&runtime, &contexts, limit, settled).await;

@@ -302,6 +302,8 @@ impl Backlog {
         let is_late = |call: &&QueueCall| now.saturating_since(call.begun) >= call.script.timeout;
 
         let mut waiting = lock(&self.waiting);
+        // The oldest calls are first. A late call stays if it is behind one that is still within a
+        // longer timeout.
         let late_count = waiting.calls.iter().take_while(is_late).count();
         let in_time = waiting.calls.split_off(late_count);
         let late = mem::replace(&mut waiting.calls, in_time);

@@ -88,6 +88,7 @@ impl<R: Runtime> ScriptRunner<R> {
         config: Config,
         owner: Option<&Manager<R>>,
     ) -> Result<Manager<R>, ConfigError> {
+        // Claims are sent through `self.node`, which waits for as many replicas as the parent does.
         if config.replicas() != self.parent.config().replicas() {
             return Err(ConfigError::PerManager { field: "replicas" });
         }

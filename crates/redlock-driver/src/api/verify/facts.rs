@@ -220,8 +220,9 @@ impl ServerFacts {
         !self.missing.contains(&field)
     }
 
-    /// Combines two shards behind one connection. The worse value counts, because a lease may be on
-    /// either shard.
+    /// Combines two shards. For the role, replication, uptime, `appendonly`, eviction and missing
+    /// fields the worse value counts, because a lease may be on either shard. All other facts are
+    /// those of `self`.
     pub(super) fn or_worse(mut self, other: Self) -> Self {
         if other.role == Role::Replica {
             self.role = Role::Replica;

@@ -153,6 +153,7 @@ impl<R: Runtime> Manager<R> {
         // If the task ends without a result, its runtime has stopped.
         let (facts, tried, slow_connections) = examined.await.map_err(|_| Error::NoRuntime)?;
 
+        // The report has its errors first. Slow connections are warnings, so they can be appended.
         let mut report = TopologyReport::new(facts, &tried, self.config(), trial.has_fencing());
         report
             .findings
@@ -229,6 +230,8 @@ async fn query_servers<R: Runtime>(
     let explain = |cause| node.explain_query_timeout(no_key, cause);
 
     let find_primaries = within(runtime, deadline, node.primaries());
+    // `diagnose_tls` runs a step, and finds out whether it fails because the URL and the port
+    // disagree about TLS.
     let primaries = node.diagnose_tls(runtime, deadline, find_primaries).await;
     let primaries = primaries.map_err(explain)?;
     on_connected();
@@ -313,6 +316,7 @@ impl<R: Runtime> TrialLeases<R> {
         let config = Config::builder()
             .ttl(ttl)
             .operation_timeout((limit / 2).max(Duration::from_millis(1)))
+            // A trial makes one attempt, and never waits for a release.
             .wake_on_release(false)
             // The trial takes its fencing token in the same way as the leases of the manager.
             .fencing_by_clock(by_clock)

@@ -22,6 +22,8 @@ pub(crate) async fn query(clock: Clock, connection: impl Connection) -> Result<S
     let mut facts = read_info(info).ok_or_else(|| Cause::new(CauseKind::UnexpectedReply))?;
 
     if facts.is_sentinel {
+        // A sentinel holds no locks. Its `ROLE` names the primaries that it monitors, so that the
+        // error can suggest the right URL.
         let role = call_server(connection, cmd("ROLE"))
             .await
             .map_or(Reply::Nil, codec::reply);

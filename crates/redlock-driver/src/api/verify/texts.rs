@@ -134,6 +134,8 @@ impl fmt::Display for FindingKind {
             }
             Self::MissesFailovers { cause } => {
                 let reason = cause.detail().unwrap_or_default();
+                // A refused command is the `WAIT` that asks the replicas. Other causes are about
+                // sentinels.
                 let effect = match is_refusal(cause) {
                     true => "cannot ask the replicas, so a planned failover can give two holders while a sentinel is missing",
                     false => "cannot ask all sentinels, so calls wait for all replicas",

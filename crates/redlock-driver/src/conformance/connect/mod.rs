@@ -1,4 +1,6 @@
 //! Checks of connections to a Redis server.
+//!
+//! The *demand* of a check is the rule that its violation quotes.
 
 mod bench;
 mod call;

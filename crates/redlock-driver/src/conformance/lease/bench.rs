@@ -1,4 +1,6 @@
 //! Nodes in memory, a manager on them, and helpers for the checks.
+//!
+//! After a failed `should` a check is tried again, because a busy machine may be the cause.
 
 use std::future::Future;
 use std::pin::pin;

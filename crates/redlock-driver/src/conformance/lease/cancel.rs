@@ -1,4 +1,6 @@
 //! Checks of futures and leases that are dropped.
+//!
+//! After a failed `should` a check is tried again, because a busy machine may be the cause.
 
 use std::thread;
 

@@ -1,4 +1,7 @@
 //! Checks of managers that are closed.
+//!
+//! After a failed `should` a check is tried again, because a busy machine may be the cause. `EARLY`
+//! and `LATE` are the tolerances for measured times.
 
 use redlock_core::{Error, LossReason, Renewal};
 

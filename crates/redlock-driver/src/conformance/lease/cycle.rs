@@ -1,4 +1,6 @@
 //! Checks of leases without any faults.
+//!
+//! After a failed `should` a check is tried again, because a busy machine may be the cause.
 
 use futures_channel::oneshot;
 

@@ -1,4 +1,6 @@
 //! Checks of leases on nodes in memory.
+//!
+//! The *demand* of a check is the rule that its violation quotes.
 
 mod bench;
 mod cancel;

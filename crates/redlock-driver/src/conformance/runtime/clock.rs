@@ -79,9 +79,9 @@ pub(super) async fn works_on_other_threads<R: Runtime>(runtime: R) -> Outcome {
     let elsewhere = runtime.clone();
     let before = runtime.now();
     let thread = thread::Builder::new().spawn(move || {
-        thread::sleep(HALF);
+        thread::sleep(MARGIN);
         let now = elsewhere.now();
-        thread::sleep(HALF);
+        thread::sleep(MARGIN);
         now
     });
     let read = thread.during("starting a thread")?.join();
@@ -89,7 +89,7 @@ pub(super) async fn works_on_other_threads<R: Runtime>(runtime: R) -> Outcome {
     let now =
         read.map_err(|_| Failure::certain("now() panicked on a thread outside of the runtime"))?;
 
-    if after.saturating_since(before) < HALF {
+    if after.saturating_since(before) < MARGIN {
         // The clock does not advance with real time, so a test controls it. Other threads may then
         // see another clock, as with tokio's paused one.
         return Ok(());
@@ -100,4 +100,5 @@ pub(super) async fn works_on_other_threads<R: Runtime>(runtime: R) -> Outcome {
     )
 }
 
-const HALF: Duration = ms(5);
+/// How long the other thread sleeps before and after it reads the clock.
+const MARGIN: Duration = ms(5);

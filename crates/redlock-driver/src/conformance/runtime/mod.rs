@@ -1,4 +1,6 @@
 //! Checks of the single methods of a runtime.
+//!
+//! The *demand* of a check is the rule that its violation quotes.
 
 mod clock;
 mod sleep;

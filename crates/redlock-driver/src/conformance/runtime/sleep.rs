@@ -34,6 +34,7 @@ pub(super) async fn is_never_early_and_not_late<R: Runtime>(runtime: R) -> Outco
 
 /// Checks that a sleep ends at once if its deadline has passed when it is first polled.
 pub(super) async fn ends_at_once_when_its_time_is_over<R: Runtime>(runtime: R) -> Outcome {
+    // A new clock may be at its epoch, before which there is no instant.
     pause(&runtime, ms(5)).await;
     let now = runtime.now();
     let past = [

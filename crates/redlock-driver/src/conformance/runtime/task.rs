@@ -116,7 +116,7 @@ pub(super) async fn many_run_at_once<R: Runtime>(runtime: R) -> Outcome {
 /// Checks that a task can spawn another, which may outlive it.
 pub(super) async fn may_spawn<R: Runtime>(runtime: R) -> Outcome {
     let outer = runtime.clone();
-    // Each task ends before the one that it has spawned, except the last.
+    // The first task ends without waiting for the second. The second waits for the third.
     let end = spawned(&runtime, async move {
         let inner = outer.clone();
         spawned(&outer, async move {
@@ -231,6 +231,8 @@ pub(super) async fn is_run_or_refused_elsewhere<R: Runtime>(runtime: R) -> Outco
 
 /// Checks that `here()` returns the same inside a task as where the task was spawned.
 pub(super) async fn runs_where_here_says<R: Runtime>(runtime: R) -> Outcome {
+    // The opaque type that `here()` returns is tied to the borrow of its runtime. As `Any`, the
+    // value can be compared with that of another call.
     let here = runtime
         .here()
         .map(|here| Box::new(here) as Box<dyn Any + Send + Sync>);

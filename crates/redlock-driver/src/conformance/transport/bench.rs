@@ -56,6 +56,7 @@ impl<R: Runtime, T: Transport> TransportBench<R, T> {
         [token, replacement]: [Token; 2],
         ttl: Duration,
     ) -> Outcome<Option<Vote>> {
+        // A delayed release keeps the key for `ttl`, so its intent is that of an extension.
         let command = self.command(key, &extend(token, ttl)?);
         let release = DelayedRelease::new(replacement, self.runtime.now().saturating_add(ttl));
 

@@ -71,7 +71,7 @@ fn check_transport(node: &NodeFacts, tried: &Tried, config: &Config, findings: &
             Ok(None) => warn(FindingKind::CheckFailed {
                 cause: cause.clone(),
             }),
-            // The sentinels have not replied, and the node is reported as unreachable.
+            // The check has run out of time, so it has no result to report.
             _ if cause.kind() == CauseKind::Timeout => {}
             // For a Redis server, the check asks its sentinels and replicas.
             _ => warn(FindingKind::MissesFailovers {

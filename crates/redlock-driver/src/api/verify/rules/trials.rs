@@ -23,15 +23,15 @@ pub(super) fn check_leases(
         Tried::Failed(Operation::Acquire, cause) => !is_about_key(cause),
         _ => false,
     };
-    let able = nodes.len() - tried.iter().filter(failed).count();
-    let transient = if able < quorum(nodes.len()) {
+    let usable_nodes = nodes.len() - tried.iter().filter(failed).count();
+    let severity_if_transient = if usable_nodes < quorum(nodes.len()) {
         Severity::Error
     } else {
         Severity::Warning
     };
     let severity_of = |cause: &Cause| {
         if is_transient(cause) {
-            transient
+            severity_if_transient
         } else {
             Severity::Error
         }
