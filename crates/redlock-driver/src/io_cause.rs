@@ -15,7 +15,7 @@ pub fn io_cause(error: &io::Error) -> Option<Cause> {
         return Some(Problem::NoDescriptor.cause());
     }
     match error.kind() {
-        // The system reports both alike.
+        // The system reports a lack of free ports and a missing local address alike.
         io::ErrorKind::AddrNotAvailable => Some(
             Problem::NoPort
                 .cause()

@@ -34,8 +34,11 @@ pub(crate) struct LeaseInner<R> {
 }
 
 impl<R: Runtime> LeaseInner<R> {
-    /// Creates a lease for a caller that has waited for its `turn`. It is not registered yet, and
-    /// sends nothing.
+    /// Creates a lease. It is not registered yet, and sends nothing.
+    ///
+    /// `turn` is the result of the caller's wait behind the other callers of its manager. `series`
+    /// identifies the leases of that manager that follow each other on the resource. `start` is how
+    /// the lease lets other clients go first, if it does.
     pub(crate) fn new(
         context: Arc<Context<R>>,
         machine: LeaseMachine,

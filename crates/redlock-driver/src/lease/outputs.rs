@@ -324,6 +324,9 @@ impl<R: Runtime> TimerTarget for LeaseInner<R> {
             self.context().nodes.iter().for_each(Node::handle_timeout);
         }
 
+        // The nodes may just have delivered the missing results, so the timeout is checked again.
+        // One that is due only after `called_at` is left to the next call, because the nodes may
+        // not have handled it.
         self.input_unless_settled(|state| {
             if state.is_timeout_due(called_at) {
                 state.on_timeout(state.now());

@@ -76,8 +76,8 @@ impl<R: Runtime> Context<R> {
         }
     }
 
-    /// Counts and logs an acquire that has failed while it waited for its permit. It has no machine
-    /// yet that would report that.
+    /// Counts and logs an acquire that has failed while it waited for its *permit*: its turn among
+    /// the callers of this manager. It has no machine yet that would report that.
     pub(crate) fn on_permit_error(
         &self,
         spec: &LeaseSpec,

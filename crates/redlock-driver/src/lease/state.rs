@@ -231,8 +231,9 @@ impl LockedLease {
                 .set_wall_clock(self.now, runtime.wall_clock_micros());
         }
 
-        // The lease begins in the line in which the last one has waited. If that is for another
-        // resource, it takes the line of its first.
+        // Managers that want a resource wait in its *line*. If the previous lease of the series has
+        // met others in a line, this one awaits the resource of that line. If it does not lock that
+        // resource, it awaits its first one.
         if let Some(Start::InLine(key)) = self.inbox.start() {
             let index = spec.resources().iter().position(|it| it == key);
             self.awaited.start_at(index.unwrap_or(0));
@@ -516,6 +517,8 @@ impl LockedLease {
             .inbox
             .must_wake_task(state, || self.machine.watched().count());
 
+        // Spawning the wait task and sending deferred requests need a task of the runtime, which
+        // the timer has. `request_runtime` returns false if the timer has been asked already.
         let needs_runtime = self.inbox.is_task_requested() || self.commands.has_unsent();
         let mut requests_runtime = false;
         if needs_runtime {

@@ -85,6 +85,8 @@ impl<'a, R: Runtime> WaitTask<'a, R> {
                 let next_callers = self.lease.lock().pass_on_other_permits();
                 drop(next_callers);
             }
+            // A moment is enough only for clients nearby. If distant ones wait in a line, the next
+            // lease of the series must learn of them.
             Start::AfterMoment if self.lease.spec().config().wake_on_release() => {
                 self.check_lines();
             }

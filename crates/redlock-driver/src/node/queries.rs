@@ -73,7 +73,8 @@ impl Node {
 
         let mut found = BTreeMap::new();
         for key in keys {
-            // A key of a slot without a primary is kept too, under `None`, so that its trial fails.
+            // A key of a slot without a primary is kept too, under `None`. The caller tests each
+            // key with a write, and so finds that failure.
             found.entry(self.shard_of(&key)).or_insert(key);
 
             let is_one_server = self.members().is_none();

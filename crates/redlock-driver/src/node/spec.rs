@@ -186,6 +186,8 @@ impl Node {
             runtime: Some(AnyRuntime::new(runtime.clone())),
             restart_guard: config.restart_guard(),
             replicas: config.replicas(),
+            // The default observes no replies, which suits claims: they go through another node.
+            // `build` replaces it.
             health: SharedHealth::default(),
         })
     }

@@ -46,7 +46,8 @@ pub(super) async fn heeds_proposals<R: Runtime, T: Transport>(
     Ok(())
 }
 
-/// Acquires a free key with a proposal, and deletes it. Returns the fencing token.
+/// Acquires a free key with a proposal, checks that a second acquire is refused, and deletes the
+/// key. Returns the fencing token.
 async fn propose<R: Runtime, T: Transport>(
     bench: &TransportBench<R, T>,
     key: &str,
@@ -184,6 +185,8 @@ async fn expect<R: Runtime, T: Transport>(
     } else {
         let mut extras = CommandExtras::default();
         extras.resources = Some(keys.iter().copied().map(Arc::from).collect());
+        // The script for a fenced acquire of several keys needs a proposal. Any number will do,
+        // because the fencing token is not checked here.
         extras.proposal = matches!(intent, Intent::FencedAcquire { .. }).then_some(1);
         bench.vote_with(keys[0], intent, &extras).await?
     };

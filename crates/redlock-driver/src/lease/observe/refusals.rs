@@ -353,6 +353,8 @@ fn refusal(asked: Asked, reply: &Result<Reply, Fault>) -> Option<Cause> {
 
     let is_refusal = match cause.kind() {
         CauseKind::NoScripts => true,
+        // A release without a confirmation is not refused: the primary has executed it, and its
+        // replicas get it when they catch up.
         CauseKind::NotReplicated => !matches!(asked, Asked::Delete | Asked::Other(Role::Release)),
         // A missing permission counts only for the commands that each lease needs. Without one for
         // the others, the node may still grant plain leases.

@@ -150,12 +150,13 @@ impl QueueCounters {
     /// Counts what a script has done, by its reply.
     pub(crate) fn count(&self, script: QueueScript, reply: &Reply) {
         let counter = match (script, reply) {
-            // The reply has a digit for each item.
+            // The reply has a digit for each item: 1 if it was added, 0 if its id is known.
             (QueueScript::Add, Reply::Text(digits)) => {
                 let added = digits.iter().filter(|digit| **digit == b'1').count();
                 self.added.fetch_add(added as u64, Ordering::Relaxed);
                 return;
             }
+            // An update of an unknown id adds the item, and only then replies 1.
             (QueueScript::Add | QueueScript::Update, Reply::Int(1)) => &self.added,
             (QueueScript::Claim, Reply::Array(_)) => &self.claimed,
             (QueueScript::Complete, Reply::Int(1..)) => &self.completed,
@@ -237,8 +238,8 @@ impl Counters {
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts the error that a caller gets. `is_whole_call` is false if the call has tried several
-    /// leases.
+    /// Counts the error that a caller gets. `is_whole_call` says that one lease was the whole call.
+    /// It is false if the call has tried several leases as its parts.
     pub(crate) fn count_failed_call(&self, error: &Error, is_whole_call: bool) {
         match error {
             Error::NotAcquired(failure) if failure.is_taken() => {

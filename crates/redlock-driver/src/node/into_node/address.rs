@@ -200,13 +200,14 @@ impl Address {
                 sentinels,
                 primary,
             } => {
+                // A sentinel that wants a login, and has none of its own, gets that of the primary
+                // (`shares_login`). So only the primary needs the provider.
                 let no_provider = None;
                 let sentinels = sentinels
                     .into_iter()
                     .map(|client| server(client, no_provider));
                 let sentinels = sentinels.collect::<Result<_, _>>()?;
                 let primary = with_login(primary)?;
-                // The login of a URL is for its sentinels too.
                 let shares_login = true;
                 Target::Sentinel(Sentinels::new(&service, sentinels, primary, shares_login)?)
             }

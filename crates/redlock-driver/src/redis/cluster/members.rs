@@ -109,7 +109,8 @@ impl Members {
         // A certificate may be for a name that only the map has. If only a redirect has named the
         // primary, that may be why it was rejected, and another try with a new map can succeed.
         let lacks_names = cause.kind() == CauseKind::Rejected && !was_in_map;
-        // If the primary has been replaced, the requests that wait go to its successor.
+        // The new map is for the requests that wait for this connection: if the primary has been
+        // replaced, they go to its successor. None waits for a connection that watches keys.
         let may_be_replaced = cause.kind() == CauseKind::Unreachable;
         let is_for_requests = pushes.is_none();
 
@@ -285,6 +286,7 @@ impl Members {
         attempt: &Attempt,
     ) -> Result<(R::Connection, SlotMap), Cause> {
         let server = self.server(member)?;
+        // If DNS fails, the last addresses of the name are dialled. The map is then checked below.
         let may_use_last_addresses = true;
         let attempt = attempt.with_fallback(may_use_last_addresses);
         let pushes = None;
@@ -308,8 +310,7 @@ impl Members {
             ));
         }
 
-        // If DNS fails, the last address of the name is dialled. That may belong to another
-        // cluster.
+        // After a DNS failure, the address that was dialled may belong to another cluster.
         if let Some(dns_failure) = attempt.resolved().failure
             && !self.map().is_same_cluster(&map)
         {

@@ -8,6 +8,9 @@
 //! A *shard* is the node of one primary. The *map* says which primary has each slot, and a primary
 //! without slots in it is *replaced*. `last_id` is the id of the last request to any shard, so a
 //! change of it shows that a request has come.
+//!
+//! A shard is *waiting* while it lacks a connection or a reply, and *watching* while a failover
+//! could undo one of its releases.
 
 use std::future::pending;
 use std::pin::pin;
@@ -119,7 +122,7 @@ impl<R: Connect> ClusterConnection<R> {
 
             all.has_requests |= health.has_requests || has_forwarded;
             all.is_watching |= health.is_watching;
-            // A later check has to drop a shard that is replaced.
+            // A replaced shard counts as waiting, so that a later check comes and drops it.
             all.is_waiting |= shard.is_replaced;
 
             // Without a primary, the node gets the map by its own dials.

@@ -64,11 +64,14 @@ impl<R: Connect> ClusterConnection<R> {
         sink: Arc<dyn ReplySink>,
         options: SendOptions,
     ) -> Result<RequestId, Box<Request>> {
-        // A script must not run while its slot moves: see `add_missing_key`. Only the renewal of a
-        // claim may, because it adds and removes no key.
+        // A script of a queue or a waiting line (`is_script`) must not run while its slot moves:
+        // see `add_missing_key`. Only the renewal of a claim may, because it adds and removes no
+        // key.
         if request.is_script() && request.role != Role::Extend {
             add_missing_key(&mut request);
         }
+        // A shard that is down may get no more requests for its own keys. A copy of a read finds
+        // out whether it is back.
         if request.is_read() {
             self.probe_down_shards(&request);
         }

@@ -99,6 +99,7 @@ pub(super) fn encode_joined<'a>(
 ) {
     let keys = first.keys();
     let all = std::iter::once(first).chain(others);
+    // A request has a `value()` exactly if it has a token.
     let arguments_of = |it: &Request| {
         usize::from(it.token.is_some()) + usize::from(it.ttl.is_some()) + it.arguments().len()
     };

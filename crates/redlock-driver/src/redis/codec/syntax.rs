@@ -178,6 +178,8 @@ impl Capabilities {
         };
 
         if let Reply::Error(error) = reply {
+            // The server accepts the syntax, but lacks the script. A restart or `SCRIPT FLUSH`
+            // removes all scripts, so the others are probably gone too.
             if ErrorClass::of(error.code()) == ErrorClass::NoScript {
                 self.scripts.clear();
                 return;
