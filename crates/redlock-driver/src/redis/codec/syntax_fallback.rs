@@ -168,6 +168,7 @@ impl SyntaxFallback {
         may_resend: impl FnOnce() -> bool,
         mut reply: Result<Reply, Fault>,
     ) -> Next {
+        // `SET ... IFEQ` replies `OK` or nil where the script that it replaces replies 1 or 0.
         if syntax == Syntax::SetIfEq {
             reply = reply.map(reply::of_set_if_equal);
         }
@@ -283,6 +284,7 @@ impl SyntaxFallback {
                 if may_resend() {
                     Next::Again(NOT_EXECUTED)
                 } else {
+                    // The caller has stopped waiting, or has sent the release already.
                     Next::Done(Err(Fault::NotExecuted(Cause::new(CauseKind::Timeout))))
                 }
             }
@@ -352,7 +354,8 @@ impl SyntaxFallback {
             return Next::Again(fault);
         }
 
-        // The rejection of a plain `SET` says nothing about scripts.
+        // A plain acquire gets here only as `SET NX`. Its rejection says nothing about scripts,
+        // which `give_up` would blame.
         if *request.description == SET {
             return match self.rejected.take() {
                 Some(rejected) => Next::Done(Ok(rejected.reply)),

@@ -122,6 +122,7 @@ impl Server {
         }
 
         if result.is_ok() {
+            // A retry shares the result of its look-up with `attempt`.
             attempt.resolved().on_connected();
         }
         result
@@ -140,6 +141,7 @@ impl Server {
             .await
             .map_err(|cause| self.explain_step(cause, path.fail()))?;
 
+        // The attempt may go on with a first query, such as `ROLE`, whose reply can be late too.
         path.reach(runtime.now(), Some(ConnectStep::Reply));
         Ok(connection)
     }
@@ -211,12 +213,12 @@ impl Server {
         path: &Path,
     ) -> Result<(Cow<'_, Client>, Option<Cause>), Cause> {
         let mut client = Cow::Borrowed(&self.client);
-        let mut no_credentials = None;
+        let mut provider_failure = None;
         if let Some(login) = &self.login {
             path.reach(runtime.now(), Some(ConnectStep::Provider));
             let (with_login, failure) = login.client(runtime, attempt.deadline, &client).await?;
             client = Cow::Owned(with_login);
-            no_credentials = failure;
+            provider_failure = failure;
         }
         #[cfg(feature = "certificates")]
         if let Some(certificates) = &self.certificates {
@@ -227,7 +229,7 @@ impl Server {
                     .await?,
             );
         }
-        Ok((client, no_credentials))
+        Ok((client, provider_failure))
     }
 
     /// Opens a connection with any of the names that the server's certificate may be for.
@@ -240,11 +242,12 @@ impl Server {
     ) -> Result<R::Connection, Cause> {
         // `others` are the names besides the host. Each that is tried takes a connection of its
         // own.
-        let attempt = |name| Box::pin(open_as(runtime, client, name, route, pushes)) as _;
+        let try_name = |name| Box::pin(open_as(runtime, client, name, route, pushes)) as _;
         let others = self.other_names.all();
 
-        match self.other_names.connect(node_name(client), attempt).await {
+        match self.other_names.connect(node_name(client), try_name).await {
             Ok(Some(connection)) => Ok(connection),
+            // Names that the runtime cannot check are skipped, so `None` is about `pushes` here.
             Ok(None) => Err(Cause::described(
                 CauseKind::Rejected,
                 "this runtime's connections do not receive push messages",
@@ -350,6 +353,7 @@ async fn open_as<R: Connect>(
         client = Cow::Owned(client_at(&client, name.to_owned(), *port)?);
     }
     match (route, via, pushes) {
+        // A route has the addresses of the real host, and `pushes`, already.
         (Some(route), ..) => runtime
             .connect_route(&client, route.clone())
             .await

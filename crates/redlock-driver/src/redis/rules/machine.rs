@@ -9,6 +9,7 @@
 //! | stalled | the last retired connection, while there is no current one |
 //! | fallback | a connection to the last known address while DNS fails. It grants no leases |
 //! | kept | the retired connection that a fallback has replaced. It is used again if it replies |
+//! | lifetime | how long a connection is used until it is *old*, and a dial replaces it |
 //! | deadline | until when the caller of a request waits |
 //! | timeout | when the lack of a reply to a request makes its connection count as stalled |
 //! | answer | a request with the result of one try |
@@ -142,6 +143,7 @@ impl<S> NodeMachine<S> {
             shard,
             sentinels,
             health: HealthReporter::new(options.health, options.restart_guard),
+            // `on_task_started` brings the real seed.
             jitter: Jitter::new(0),
             out: Outbox::new(),
         }
@@ -809,7 +811,7 @@ impl<S> NodeMachine<S> {
 
     /// Notes an attempt of the dial that has `begun` then. Returns whether it may open a fallback.
     pub(crate) fn on_attempt(&mut self, now: Instant, begun: Instant) -> bool {
-        // If the host name has moved, the old connection is used only for a limited time while the
+        // If the host name has moved, the connection is used only for a limited time while the
         // dial to the new address hangs. If that dial has been replaced, its age does not count.
         if now.saturating_since(begun) >= MOVE_TIMEOUT && !self.has_new_dial() {
             self.leave_if_moved(now);
@@ -970,7 +972,7 @@ impl<S> NodeMachine<S> {
 
     /// Makes a new connection the current one, and returns its generation.
     fn replace_connection(&mut self, now: Instant, resolved: Resolved) -> u64 {
-        // If the new connection is a fallback, the old one is kept, provided that it is only late
+        // If the new connection is a fallback, the last one is kept, provided that it is only late
         // with a reply. One whose server refuses writes is not worth going back to.
         let late = if self.backoff.refuses_writes() {
             None
@@ -983,7 +985,7 @@ impl<S> NodeMachine<S> {
         let generation = self.connections.open(self.backoff.mode());
         self.close_finished();
 
-        // The old connection may be dead if it was under test, so its releases are sent again.
+        // The last connection may be dead if it was under test, so its releases are sent again.
         for copy in self.connections.race_untested() {
             self.repeat_release(now, copy, LastTry::NoReply);
         }
@@ -1002,6 +1004,7 @@ impl<S> NodeMachine<S> {
             self.dialer.cancel(&mut self.out);
         }
 
+        // Requests past their deadline fail first: once the node is up, they would be written.
         self.expire_waiting(now);
         self.phase = Phase::Up;
         self.mark_used(now);
@@ -1089,6 +1092,7 @@ impl<S> NodeMachine<S> {
     /// Leaves the current connection, which has broken or stalled. Requests wait for the next one.
     /// But if it has never replied, and follows another failure, the node is down.
     fn disconnect(&mut self, now: Instant, reason: Reason) {
+        // A connection under test is not counted: it may have been dropped only for being idle.
         let has_never_replied = self.phase.is_up() && self.connections.replied_at().is_none();
         self.phase = Phase::Connecting;
         self.leave(now, reason.clone());
@@ -1281,8 +1285,10 @@ impl<S> NodeMachine<S> {
             // moved, so one is subtracted first.
             repeat.failures = repeat.failures.saturating_sub(1);
 
+            // As urgent, it causes no probe if the connection is under test.
             let is_urgent = true;
             self.prepare_connection(now, &entry.request, is_urgent);
+            // `Replied` selects the shorter pauses.
             self.repeat_release(now, entry, LastTry::Replied);
             return;
         }

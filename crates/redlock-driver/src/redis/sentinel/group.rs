@@ -2,6 +2,9 @@
 //!
 //! Each node is a *member* of the group. It reads the *view*, which is what all sentinels say
 //! together, and is woken when that changes.
+//!
+//! A *report* is what one sentinel says. It *covers* a reply of the primary if it is recent enough
+//! to show that this sentinel has promoted no replica before that reply.
 
 use std::any::Any;
 use std::future::poll_fn;

@@ -58,7 +58,7 @@ struct SentinelsInner {
 }
 
 impl Sentinels {
-    /// Makes a group of sentinels that know their primary as `service`. Connections to it have the
+    /// Describes the sentinels that know their primary as `service`. Connections to it have the
     /// settings of `primary`, except host and port. Does no I/O.
     ///
     /// # Errors
@@ -270,6 +270,7 @@ impl Sentinels {
         deadline: Instant,
     ) -> Result<(), Cause> {
         let member = self.join(runtime);
+        // The view is not needed: asking makes the group note which sentinels are missing.
         fresh_view(runtime, &member, deadline).await;
 
         // Find out whether the user may send `WAIT`. The caller reports a primary that cannot be

@@ -253,6 +253,7 @@ impl Sentinels {
     ) -> Vec<ListedReplica> {
         let mut replicas = announced_replicas(primary, list);
 
+        // A sentinel does not list a replica with `replica-announced no`, but can promote it.
         let unannounced = primary.count("num-slaves").saturating_sub(list.len());
         if unannounced > 0 {
             // Only the cached `INFO` shows which of these cannot be promoted. If the user may not

@@ -289,7 +289,7 @@ impl<S> ConnectionSet<S> {
     }
 
     /// Lets a new connection race with the retired ones that were idle and have not replied since.
-    /// Returns a copy of each of their releases, to be sent again.
+    /// Returns a copy of each of their releases that a caller waits for, to be sent again.
     ///
     /// If callers wait for acquires there, the new connection gets a probe. Only its reply shows
     /// that the old ones are dead, because a slow server accepts connections too.
@@ -298,7 +298,8 @@ impl<S> ConnectionSet<S> {
         let mut probe = None;
 
         let entries = self.untested_mut().flat_map(Pipeline::entries_mut);
-        for entry in entries.filter(|entry| entry.sink.is_some()) {
+        let with_caller = entries.filter(|entry| entry.sink.is_some());
+        for entry in with_caller {
             if entry.is_open_release() {
                 copies.push(entry.copy_after_timeout());
             } else if entry.request.role == Role::Acquire && probe.is_none() {

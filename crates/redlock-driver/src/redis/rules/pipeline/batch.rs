@@ -65,6 +65,8 @@ impl BatchSize {
         let mut bytes = 0;
         for entry in entries.take(MAX_BATCH) {
             bytes += entry.request.argument_bytes();
+            // A claim takes an item from a queue. Its reply has the payload, whose size is
+            // estimated from earlier ones.
             if entry.request.is_claim() {
                 bytes += self.claim_reply;
             }

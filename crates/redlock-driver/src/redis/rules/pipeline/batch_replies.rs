@@ -1,4 +1,7 @@
 //! Splits the result of the call that has written a batch into the replies to its requests.
+//!
+//! A *check* is a `WAIT` and a `ROLE` at the end of a batch, which ask which replicas have its
+//! writes. Requests are *joined* if one script carries several of them.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -141,6 +144,7 @@ impl<S> BatchReplies<S> {
 
         match entry.place.joined {
             None => Ok(codec::reply(mem::replace(value, Value::Nil))),
+            // The calls of a queue's script each get one element of its reply.
             Some(joined) if entry.request.is_script() => {
                 joined_scripts::take_reply(&entry.request, joined, value)
             }

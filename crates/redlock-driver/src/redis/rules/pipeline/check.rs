@@ -64,6 +64,7 @@ impl Checked {
         let count = match codec::reply(wait) {
             Reply::Int(count) => usize::try_from(count).unwrap_or(0),
             Reply::Error(error) => {
+                // `WAIT` is no script, but only the cause is used, and not whether it has run.
                 let cause = script_fault(error).cause().clone();
                 return Self {
                     refusal: is_refusal(&cause).then_some(cause),

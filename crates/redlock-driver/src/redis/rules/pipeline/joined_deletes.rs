@@ -28,6 +28,7 @@ pub(super) fn pack<S>(
 ) -> PackedPipeline {
     let mut out = PackedPipeline::with_capacity(batch.len());
     if !may_join || !is_worth_joining(batch, capabilities) {
+        // A batch joins either its deletes or, as here, the calls of a queue's scripts.
         joined_scripts::pack(batch, capabilities, &mut out);
         return out;
     }

@@ -5,6 +5,8 @@
 //! - A *syntax* is one way to write a request. If the server rejects it, the next one is tried.
 //! - A *check* at the end of a batch asks which replicas have the writes of the connection.
 //! - A *retired* connection takes no new requests, and stays open for its missing replies.
+//! - A *user's connection* is one that the application has passed in. It may lead to several
+//!   servers, so each request is a batch of its own, and replies can come in any order.
 //! - An *entry* is a request with the state of its tries. Its *sink* takes the reply to its caller.
 //!   It is *wanted* while a caller waits for it, or if it is a release that the node repeats.
 //! - An acquire is *overtaken* if the release of its token has had a reply already, or has gone to

@@ -34,6 +34,7 @@ pub(super) fn wait_timeout<S>(now: Instant, batch: &[Entry<S>], replicas: u32) -
     let latest = batch
         .iter()
         .filter(|entry| entry.sink.is_some() && is_replicated(&entry.request))
+        // A timeout is cleared when it has passed.
         .map(|entry| entry.timeout.unwrap_or(now))
         .max()?;
 

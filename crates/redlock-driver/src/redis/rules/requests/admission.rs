@@ -49,6 +49,8 @@ pub(crate) fn start_timeout<S>(
         request.deadline = now.saturating_add(RELEASE_TIMEOUT);
     }
 
+    // The timeout says when the connection counts as stalled. It may lie after the deadline,
+    // because the last attempt of a wait may have less time than a round trip.
     let time_left = request.deadline.saturating_since(now);
     entry.reply_timeout = time_left.max(options.reply_timeout);
 

@@ -126,7 +126,7 @@ impl<S> PendingReleases<S> {
         };
 
         // After the set is cleared, some releases are sent again without need, which does no harm.
-        if self.refused.len() >= ROOM_FOR_ACQUIRES {
+        if self.refused.len() >= MAX_REFUSED {
             self.refused.clear();
         }
         self.refused.insert(token);
@@ -420,6 +420,9 @@ fn send<S>(now: Instant, mut entry: Entry<S>, connection: &mut Pipeline<S>, out:
 
 /// How many releases are pending at most. A manager that is closed releases all its leases at once.
 pub(crate) const MAX_PENDING: usize = 8 * MAX_UNANSWERED;
+
+/// How many refused tokens are remembered: as many as acquires can be in flight.
+const MAX_REFUSED: usize = ROOM_FOR_ACQUIRES;
 
 /// How long the reply to a release may take that is sent after its deadline.
 pub(super) const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
