@@ -190,8 +190,8 @@ pub(super) fn announced_replicas(
 }
 
 /// Returns entries for `count` replicas with `replica-announced no`. A sentinel counts these and
-/// can promote them, but does not list them. Those that it would promote come first, so that the
-/// numbers of all sentinels match.
+/// can promote them, but does not list them. So each entry is named by a number. Those that it
+/// would promote come first, so that sentinels that agree rule out the same names.
 pub(super) fn unannounced_replicas(count: usize, cache: &[CachedInfo]) -> Vec<ListedReplica> {
     let count = count.min(MAX_UNANNOUNCED);
     let ruled_out = cache.iter().filter(|it| it.rules_out_unannounced()).count();
@@ -201,6 +201,7 @@ pub(super) fn unannounced_replicas(count: usize, cache: &[CachedInfo]) -> Vec<Li
         name: format!("{number} with replica-announced no").into(),
         run_id: None,
         has_priority_0: false,
+        // `Silent` also stands for the priority 0: both rule out a replica in the same way.
         contact: if number <= promotable {
             Contact::Replies
         } else {
@@ -246,7 +247,8 @@ const MAX_SILENCE: Duration = Duration::from_secs(6);
 /// How often a sentinel sends `INFO` to a replica whose link is up.
 const INFO_INTERVAL: Duration = Duration::from_secs(10);
 
-/// An operator waits 2 s after a sync before a failover, so an older `INFO` is not enough.
+/// How long an `INFO` shows that a replica is in its first sync, so that writes do not wait for it.
+/// The sync may have ended since, and the manual allows a failover 2 s after its end.
 const MAX_FIRST_SYNC_INFO_AGE: Duration = Duration::from_millis(1_500);
 
 /// The shortest time between two runs of a sentinel's timer.

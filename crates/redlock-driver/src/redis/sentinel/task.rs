@@ -103,6 +103,7 @@ fn poll_timeout<'a>(
 
     let next_timeout = group.read(|machine| machine.next_timeout(now));
     if timer.poll(runtime, next_timeout, cx).is_ready() {
+        // This wakes the task, whose next poll sets the timer again.
         group.refresh(runtime.now());
     }
 }
@@ -145,8 +146,9 @@ impl<R: Connect> Follower<'_, R> {
             ExpectedOpen::AfterUsualTime
         };
 
-        // The delay saves connections: a duplicate is dropped meanwhile, and a short process ends
-        // before it dials the sentinels that are reported as down.
+        // A delay before the first dial saves connections: a duplicate is dropped when the first
+        // reports come, and a short process ends before it dials the sentinels that are reported as
+        // down.
         let is_down = self.read_sentinel(Sentinel::has_failed) == Some(true);
         let mut delay = if may_be_duplicate || is_down {
             FIRST_REPORTS_TIMEOUT

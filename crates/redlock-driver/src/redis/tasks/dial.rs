@@ -1,4 +1,7 @@
 //! The slow work of a node's task: dials, and queries to servers.
+//!
+//! The *machine* has the node's rules, and asks for each dial. The *verdict* of the sentinels names
+//! the primary, or says why there is none.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,8 +69,9 @@ pub(super) async fn dial<R: Connect>(
             None => endpoint.connect(runtime, &attempt, pushes).await?,
         };
 
+        // Replicas confirm by `WAIT`, which covers only the writes of its own connection.
         if replicas > 0 {
-            check_not_shared(&connection).await?;
+            check_no_proxy_pool(&connection).await?;
         }
         let uptime = if options.restart_guard.is_some() {
             Some(query_uptime(&connection).await?)
@@ -84,8 +88,8 @@ pub(super) async fn dial<R: Connect>(
     within(runtime, limit, &progress, connect).await
 }
 
-/// Returns the primary that the sentinels name. Without a verdict it waits for `limit`: the machine
-/// replaces the dial as soon as it has one.
+/// Returns the primary that the sentinels name. While they are undecided, it fails after `limit`.
+/// It need not look again: at a verdict, the machine drops this dial and starts another.
 async fn named_primary<R: Connect>(
     shared: &Shared<R>,
     sentinels: &Sentinels,
@@ -106,7 +110,7 @@ async fn named_primary<R: Connect>(
 
 /// Fails unless the server sees the connection as one client. Behind a proxy that spreads commands
 /// over connections of its own, `WAIT` would say yes without covering our writes.
-async fn check_not_shared(connection: &impl Connection) -> Result<(), Cause> {
+async fn check_no_proxy_pool(connection: &impl Connection) -> Result<(), Cause> {
     let id = || {
         connection
             .call(cmd("CLIENT").arg("ID").to_owned())
@@ -156,7 +160,7 @@ pub(super) async fn check_tracking<R: Connect>(shared: Arc<Shared<R>>, new: R::C
 
     // A server that is slow is slow on both connections. So the time of the old one counts from the
     // reply on the new one.
-    let is_same_server = match run_id(runtime, &new, backoff::BACKGROUND).await {
+    let is_same_server = match run_id(runtime, &new, QUERY_TIMEOUT).await {
         Some(id) => run_id(runtime, &tracked, CONNECT_TIMEOUT).await == Some(id),
         None => false,
     };
@@ -192,7 +196,7 @@ pub(super) async fn watch_uptime<R: Connect>(
 
     loop {
         timeout::sleep(runtime, QUERY_INTERVAL).await;
-        let deadline = runtime.now().saturating_add(backoff::BACKGROUND);
+        let deadline = runtime.now().saturating_add(QUERY_TIMEOUT);
         let reply = timeout::timeout_at(runtime, deadline, query_uptime(&connection)).await;
         let Some(Ok(uptime)) = reply else {
             continue;
@@ -205,5 +209,8 @@ pub(super) async fn watch_uptime<R: Connect>(
         }
     }
 }
+
+/// How long a query on a new connection may take. No caller waits for it.
+const QUERY_TIMEOUT: Duration = backoff::BACKGROUND;
 
 const QUERY_INTERVAL: Duration = Duration::from_secs(1);

@@ -100,6 +100,7 @@ impl<R: Connect> ManagedConnection<R> {
             let connected = within(runtime, Duration::ZERO, &progress, connect).await;
             dropped.disarm();
 
+            // A failed dial is explained by its own cause.
             if connected.is_ok() {
                 note_steps(true);
             }

@@ -203,6 +203,8 @@ impl<R: Connect> NodeTask<R> {
             let Some(task) = &mut state.task else {
                 return state;
             };
+            // The shared state has the deadline of `self.timer`, so that callers can tell whether
+            // they must wake the task for an earlier timeout.
             if self.timer.is_none() {
                 task.set_timer(None);
             }
@@ -301,9 +303,9 @@ impl<R: Connect> NodeTask<R> {
             return;
         };
         task.add_connection(generation, Arc::clone(&open));
-        // These dials have had a reply, to `ROLE` or `CLUSTER SLOTS`, so the node counts as
-        // connected. Others may succeed at a frozen server, so there only the first reply shows
-        // that.
+        // A dial through sentinels has had a reply to `ROLE`, and one to any member of a cluster
+        // (`None`) a reply to `CLUSTER SLOTS`, so the node counts as connected. Others may succeed
+        // at a frozen server, so there only the first reply shows that.
         if matches!(
             shared.endpoint,
             Endpoint::Sentinel(_) | Endpoint::Cluster(_, None)
@@ -318,8 +320,8 @@ impl<R: Connect> NodeTask<R> {
             .tracking
             .set_timeout(shared.lock().machine.connect_timeout());
         let tracking = dial::check_tracking(Arc::clone(&shared), open.connection.clone());
-        let server = dial::watch_uptime(shared, generation, uptime_from);
-        self.follow_up = Some(join(tracking, server).map(drop).boxed());
+        let uptime_watch = dial::watch_uptime(shared, generation, uptime_from);
+        self.follow_up = Some(join(tracking, uptime_watch).map(drop).boxed());
         self.follow_up_generation = generation;
     }
 
@@ -360,10 +362,10 @@ impl<R: Connect> NodeTask<R> {
                 Output::Left(_, Reason::Broken(_)) | Output::Moved | Output::Failover { .. } => {
                     self.shared.tracking.disconnect();
                 }
-                Output::Read
-                | Output::Health(_)
-                | Output::NotReplaced(_)
-                | Output::Redial { .. } => {}
+                // This only makes the task run: each poll reads before it takes any output.
+                Output::Read => {}
+                // These are only logged.
+                Output::Health(_) | Output::NotReplaced(_) | Output::Redial { .. } => {}
             }
         }
     }

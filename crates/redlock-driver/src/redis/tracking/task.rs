@@ -35,10 +35,12 @@ impl<R: Connect> TrackingConnection<R> {
             _ => return,
         };
 
-        // The task ends early if another phase replaces its own.
+        // `Connecting` passes the signal `replaced` on to `Up`. Any other phase drops it, which
+        // ends the task early.
         let runtime = self.runtime.clone();
         let endpoint = self.endpoint.clone();
         let task = async move {
+            // This moves the whole guard into the task, because its type implements `Drop`.
             let run = run(&guard.tracking, runtime, endpoint, generation);
             let _ = select(pin!(run), pin!(replaced)).await;
         };
@@ -113,6 +115,7 @@ async fn run<R: Connect>(
     let attempt = |attempt| connect(&runtime, &endpoint, attempt, &pushes);
     let mut connecting = pin!(within(&runtime, limit, &progress, attempt));
 
+    // Watches wait only for `limit`, but `within` dials at least for `DIAL_TIMEOUT`.
     let late_at = runtime.now().saturating_add(limit);
     let result = match timeout::timeout_at(&runtime, late_at, &mut connecting).await {
         Some(result) => result,

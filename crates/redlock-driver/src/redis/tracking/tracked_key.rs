@@ -42,7 +42,7 @@ enum WatchStep {
     /// The server reports the next change on the connection of this generation.
     Tracking {
         generation: u64,
-        /// Runs [`KeyReader::expire`] while the key exists and may expire.
+        /// Runs [`KeyReader::touch_at_expiry`] while the key exists and may expire.
         expiry: Option<BoxFuture<'static, Result<(), Cause>>>,
     },
     /// The slot of the key is being moved. The key is read again after this pause, unless the move
@@ -102,9 +102,11 @@ impl<R: Connect> TrackedKey<R> {
             }
         };
 
-        // A server may report an expiry late unless the key is touched, so `expire` does that.
+        // A server may report an expiry late unless the key is touched.
         let expiry = match (state, self.tracking.connection()) {
-            (KeyState::Held(_), Some(connection)) => Some(self.reader(connection).expire().boxed()),
+            (KeyState::Held(_), Some(connection)) => {
+                Some(self.reader(connection).touch_at_expiry().boxed())
+            }
             _ => None,
         };
         self.step = WatchStep::Tracking { generation, expiry };
@@ -156,13 +158,14 @@ impl<R: Connect> KeyReader<R> {
     ///
     /// A server reports an expired key when it removes it. Among many keys that can take minutes,
     /// unless a command touches the key.
-    async fn expire(self) -> Result<(), Cause> {
+    async fn touch_at_expiry(self) -> Result<(), Cause> {
         let mut command = "PTTL";
         let mut pause = READ_INTERVAL;
 
         loop {
             timeout::sleep(&self.runtime, pause).await;
             pause = match self.clone().send(command).await {
+                // A key expires only after its last millisecond has passed.
                 Ok(Value::Int(left @ 0..)) => Duration::from_millis(left.unsigned_abs() + 1),
                 // The key has no expiry.
                 Ok(Value::Int(-1)) => return Ok(()),
@@ -226,10 +229,10 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
                         continue;
                     }
 
-                    let Some(expire) = expiry else {
+                    let Some(touch) = expiry else {
                         return Poll::Pending;
                     };
-                    match ready!(expire.poll_unpin(cx)) {
+                    match ready!(touch.poll_unpin(cx)) {
                         // The key has no expiry, so only a change can end the wait.
                         Ok(()) => {
                             *expiry = None;

@@ -86,6 +86,8 @@ impl ReplicaRule {
 
         let mut candidates = Vec::new();
         for names in reports.names_by_server() {
+            // A replica that may have caught up must confirm grants, but not renewals. So one that
+            // is left out of grants is left out of all writes.
             let grant_votes = reports.votes(&names, WriteKind::Grant);
             let renewal_votes = reports.votes(&names, WriteKind::Renewal);
             let candidate = CandidateReplica {
@@ -94,7 +96,7 @@ impl ReplicaRule {
                 renewals: reports.count(&renewal_votes),
             };
 
-            self.remember(&candidate, &grant_votes);
+            self.update_unseen(&candidate, &grant_votes);
             candidates.push(candidate);
         }
 
@@ -107,7 +109,8 @@ impl ReplicaRule {
         self.unseen.remove(name);
     }
 
-    fn remember(&mut self, candidate: &CandidateReplica, votes: &[Vote]) {
+    /// Notes for step 6 whether a replica is seen again or left out, by the votes for grants.
+    fn update_unseen(&mut self, candidate: &CandidateReplica, votes: &[Vote]) {
         let has_vote = |opinion| votes.iter().any(|vote| vote.opinion == opinion);
 
         if has_vote(Opinion::MayPromote) {
@@ -176,6 +179,7 @@ impl Reports<'_> {
             // Steps 3 and 4: enough sentinels rule it out. The times are sorted, latest first.
             Some(asked_at) => Some(*asked_at),
             // Step 5: they are too few, but one of them is enough with the peers that it hears.
+            // `RuledOutHere` is not enough: in a new partition, the peers still count as heard.
             None if is_unanimous => votes
                 .iter()
                 .filter(|vote| vote.opinion == Opinion::RuledOut)

@@ -392,8 +392,8 @@ impl Roster {
 
     /// Counts the sentinels that could take part in the election of a failover's leader.
     fn electorate(&self) -> Electorate {
-        // The lists here are those of sentinels. That of a failed sentinel counts until
-        // `forget_removed` finds it removed, and forgets its replicas.
+        // A failed sentinel's list of sentinels counts too, unless that sentinel was removed from
+        // the deployment. `forget_removed` marks a removed one by forgetting its replicas.
         let longest_list = self
             .sentinels
             .iter()

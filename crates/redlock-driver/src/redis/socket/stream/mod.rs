@@ -305,7 +305,8 @@ impl Future for StreamCall {
             return Poll::Pending;
         };
 
-        // This task stops reading, so another one that waits must continue.
+        // This call stops reading, so another one that waits must continue. If that belongs to the
+        // same task, it needs no wake-up: the task is running, and is expected to poll it next.
         let next = lock(&stream.requests)
             .next_reader()
             .filter(|next| !next.will_wake(cx.waker()))

@@ -117,6 +117,8 @@ impl StreamRequests {
 
     /// Takes the replies to a request, or the error that ended the connection. If there is neither,
     /// stores `waker`.
+    ///
+    /// The request must be neither taken nor cancelled, so it is still in `all`.
     pub(super) fn take(&mut self, number: u64, waker: &Waker) -> Taken {
         let Some(at) = self.index(number) else {
             return Taken::PENDING;

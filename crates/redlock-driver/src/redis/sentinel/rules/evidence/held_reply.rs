@@ -1,6 +1,9 @@
 //! Keeps one reply that lacks evidence, with the replicas that have confirmed its write.
 //!
 //! A *check* is a `WAIT` and a `ROLE` at the end of a batch, which name those replicas.
+//!
+//! A *grant* gives a lease or adds an item. All other requests count as *renewals*, which may need
+//! fewer replicas.
 
 use std::sync::Arc;
 

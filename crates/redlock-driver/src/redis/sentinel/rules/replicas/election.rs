@@ -51,6 +51,8 @@ impl Electorate {
 
         // A leader needs both a majority and its `quorum`. Each number here leaves the rest one
         // vote short of one of these, so the lower is enough.
+        // The majority is that of the shortest list, which has the fewest stale entries. The
+        // `quorum` must be out of reach even if all of the longest list are alive.
         let against_majority = self.shortest_list.div_ceil(2);
         let against_quorum = self.longest_list.saturating_sub(self.min_quorum) + 1;
         against_majority
