@@ -66,8 +66,8 @@ impl Lost {
             .map(|part| Box::pin(part.clone().or_released()))
             .collect();
 
-        // Each poll looks at all leases, so a loss that has happened is found also with a limit of
-        // zero.
+        // Each poll looks at all leases, so `wait_for` finds a loss that has happened also with a
+        // limit of zero.
         while !held.is_empty() {
             match select_all(held).await {
                 (Some(reason), ..) => return LeaseEnd::Lost(reason),

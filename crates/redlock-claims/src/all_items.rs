@@ -127,8 +127,9 @@ impl<R: Runtime> Claims<R> {
             let mut left = self.clear_some(list, deleted).await?;
 
             // Producers may add items as fast as they are deleted, so the list may never be empty.
-            // The loop therefore ends after twice the length that the list had at first. By then
-            // the items from before this call are gone.
+            // The loop therefore ends after twice the length that the list had at first. That
+            // covers the items from before this call, and as many that get ahead of them, as items
+            // do that are given back.
             let length = left.saturating_add(*deleted - before);
             let max_deleted = length.saturating_mul(2);
             while left > 0 && *deleted - before < max_deleted {

@@ -242,7 +242,8 @@ impl<R: Runtime> Claims<R> {
         replicas_argument(self.config())
     }
 
-    /// Runs a script once, with the operation timeout. Yields before it fails without waiting.
+    /// Runs a script once, with the operation timeout. If that fails at the first poll, it yields
+    /// once, so that a caller that retries in a loop does not block its runtime.
     pub(crate) async fn call(
         &self,
         script: &'static LuaScript,

@@ -18,6 +18,9 @@ use crate::scripts;
 use crate::time::delay_argument;
 use crate::tokens::{End, Ending, Tokens};
 
+/// The proposal of a claim that asks for no minimum of its fencing token.
+const NO_PROPOSAL: u64 = 0;
+
 /// A queue, with the settings of one [`Claims`](crate::Claims).
 pub(crate) struct Queue<R> {
     /// The user's manager, whose health includes the connections of `scripts`.
@@ -51,7 +54,7 @@ impl<R: Runtime> Queue<R> {
 
         Self {
             add: add_call(&keys, config, Duration::ZERO),
-            claim: claim_call(&keys, attempts, 0),
+            claim: claim_call(&keys, attempts, NO_PROPOSAL),
             complete: ClaimCall::new(
                 &scripts::COMPLETE,
                 &[items, ready, claimed, added],
@@ -158,7 +161,7 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
     type Pending = PendingCall;
 
     fn claim(&self, token: Token, ttl: Ttl, proposal: u64) -> (ClaimCall, PendingCall) {
-        let call = if proposal == 0 {
+        let call = if proposal == NO_PROPOSAL {
             self.claim.clone()
         } else {
             claim_call(&self.keys, self.attempts, proposal)
@@ -175,7 +178,8 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
         )
     }
 
-    /// Returns the call that completes the item of a token, or gives it back.
+    /// Returns the call that completes the item of a token, or gives it back. Returns `None` if the
+    /// token has certainly got no item.
     fn end(&self, token: Token) -> Option<(ClaimCall, PendingCall)> {
         let ending = self.tokens.end(token)?;
 

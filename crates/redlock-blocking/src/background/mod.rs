@@ -51,8 +51,9 @@ pub(crate) fn is_started() -> bool {
     PROCESS.load(Ordering::Relaxed) == process::id()
 }
 
-/// Calls `start` and blocks until its future is ready. In a forked child this fails without a call.
-pub(crate) fn wait<F, T, E: From<Error>>(start: impl FnOnce() -> F) -> Result<T, E>
+/// Calls `make_future` and blocks until its future is ready. In a forked child this fails without a
+/// call.
+pub(crate) fn wait<F, T, E: From<Error>>(make_future: impl FnOnce() -> F) -> Result<T, E>
 where
     F: Future<Output = Result<T, E>>,
 {
@@ -60,9 +61,10 @@ where
         return Err(Error::NoRuntime.into());
     }
 
-    let mut future: Pin<&mut dyn Future<Output = _>> = pin!(start());
-    // Before the start the process may still fork, and must not share the reader's sockets with its
-    // child.
+    let mut future: Pin<&mut dyn Future<Output = _>> = pin!(make_future());
+    // A caller gets its replies sooner if it reads them itself. That opens a pair of sockets, so it
+    // is not done before the thread starts: the process may still fork, and must not share them
+    // with its child.
     #[cfg(unix)]
     if PROCESS.load(Ordering::Relaxed) != NOT_STARTED
         && let Some(output) = reader::read_replies(future.as_mut())

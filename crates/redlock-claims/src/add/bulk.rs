@@ -77,6 +77,7 @@ impl<'a> BulkAdd<'a> {
 
     /// Copies the first items that wait, as many as one script takes.
     pub(super) fn next_batch(&self) -> Vec<[Vec<u8>; 2]> {
+        // The largest item fits, so a batch is never empty while items wait.
         const { assert!(MAX_ID + MAX_PAYLOAD <= ScriptCall::MOST_BYTES) };
 
         let unsent = &self.distinct[self.results.len()..];

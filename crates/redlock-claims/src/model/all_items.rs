@@ -186,6 +186,7 @@ fn first_members(set: &SortedSet, count: usize) -> Vec<Bytes> {
 
 /// How many entries a script reads at a time.
 const CHUNK: usize = 8;
+/// The same for `claimed`, whose items the script looks up and deletes one by one.
 const CHUNK_OF_CLAIMS: usize = 2;
 
 /// A script ends after this many chunks, or when their ids have this many bytes.

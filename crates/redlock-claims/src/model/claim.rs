@@ -28,7 +28,7 @@ impl Queue {
         // It is a suspect's turn if none is claimed, and the last item handed out was not one.
         let may_go_alone = !self.runs_one_alone(step.now);
         let is_turn_of_suspect = may_go_alone && !self.was_alone;
-        let mut put_off = 0;
+        let mut put_off_count = 0;
 
         for _ in 0..MAX_SKIPPED {
             // There are two candidates: the first suspect that was put off, and the next other
@@ -41,9 +41,10 @@ impl Queue {
             let other = if suspect.is_some() && is_turn_of_suspect {
                 None
             } else {
-                self.choose_other(step, &later, put_off >= MAX_SUSPECTS_IN_A_ROW)?
+                self.choose_other(step, &later, put_off_count >= MAX_SUSPECTS_IN_A_ROW)?
             };
 
+            // A token has at most one item. The script checks that only after it has chosen an id.
             if self.tokens.contains_key(token) {
                 return Err(ServerError::new("ERR", "the token has an item"));
             }
@@ -79,7 +80,7 @@ impl Queue {
                 item.place = self.put_off(step.now, later.due());
                 item.has_crashed = true;
                 self.put(id, item);
-                put_off += 1;
+                put_off_count += 1;
                 continue;
             }
 

@@ -111,6 +111,7 @@ impl Queue {
                 Some(id) if is_claimed => id,
                 _ => member,
             };
+            // In the model each entry has its item, so this never ends a page.
             let Some(item) = self.items.get(id) else {
                 break;
             };

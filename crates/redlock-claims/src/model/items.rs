@@ -124,6 +124,7 @@ impl Queue {
         };
         step.check_writable()?;
 
+        // A suspect that is put off gets a time in the past.
         let was_put_off =
             item.has_crashed && matches!(item.place, Place::Later(time) if time < step.now);
         item.payload = payload.into();
@@ -180,19 +181,19 @@ impl Queue {
     }
 
     /// Ends a claim, and queues its item again, or after its last attempt sets it aside with
-    /// `reason`. `attempt` is `failed`, `dropped`, or `unused` if it does not count. Returns false
-    /// if the token has no item.
+    /// `reason`. `outcome` is `failed`, `dropped`, or `unused` if the attempt does not count.
+    /// Returns false if the token has no item.
     pub(super) fn give_back(
         &mut self,
         step: &mut Step,
         token: &[u8],
         delay: i64,
-        attempt: &[u8],
+        outcome: &[u8],
         max_attempts: i64,
         reason: &[u8],
     ) -> Result<bool, ServerError> {
-        let is_unused = attempt == b"unused";
-        let is_dropped = attempt == b"dropped";
+        let is_unused = outcome == b"unused";
+        let is_dropped = outcome == b"dropped";
         let ran_alone = self.alone.as_deref() == Some(token);
         let Some((id, mut item)) = self.end_claim(step, token)? else {
             return Ok(false);

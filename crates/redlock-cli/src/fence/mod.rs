@@ -87,6 +87,7 @@ fn largest_of_a_majority(store: &Store, nodes: &[NodeCounter]) -> Result<u64, Fa
     };
 
     match largest {
+        // Counters end at twice `MAX_COUNTER` and are never lowered, so a larger one is not spread.
         Some((largest @ ..=MAX_COUNTER, _)) => Ok(largest),
         Some((largest, node)) => Err(Failure::new(
             Code::UNCHANGED,

@@ -4,7 +4,7 @@
 //! word, have many causes.
 
 use redlock_core::Problem;
-use redlock_tokio::topology::remedy;
+use redlock_tokio::topology;
 use redlock_tokio::{Cause, CauseKind};
 
 use super::password::{self, Password};
@@ -71,18 +71,21 @@ impl Advice {
                 "write the user before the members (USER@), and put the password into \
                  REDLOCK_PASSWORD"
             }
+            // A cause that joins those of several servers has this problem also if only one has
+            // refused the login and the others are unreachable. Its kind is not `Rejected` then.
             Problem::WrongPassword if kind == CauseKind::Rejected => self.suspicion.unwrap_or(
                 "check user and password. A server or sentinel without a password also refuses a \
                  login with one",
             ),
             Problem::UnknownRead => "if this is a sentinel, write redis+sentinel://HOST:PORT/NAME",
-            Problem::Refused => remedy(cause),
+            // Unlike `Cause::advice`, `topology::remedy` falls back on general advice for the kind.
+            Problem::Refused => topology::remedy(cause),
             Problem::Reset => "if that happens each time, `redlock check` looks for the cause",
             Problem::Other if kind == CauseKind::Quarantined => {
                 "a server that has just started grants no lease until --restart-guard is over"
             }
             _ if matches!(kind, CauseKind::NotReplicated | CauseKind::UnexpectedReply) => {
-                remedy(cause)
+                topology::remedy(cause)
             }
             // No option of this program is involved, so the library's advice fits, if it has any.
             _ => return cause.advice(),

@@ -23,6 +23,7 @@ pub(super) fn node(
 
     let scheme = if urls::has_tls(url) { "https" } else { "http" };
     let members = urls::host(url).trim_end_matches('/');
+    // A path or a query stays in its endpoint, but each gRPC call sets a path of its own.
     if members.contains(['/', '?']) {
         note(
             "warning: a path or an option in an etcd URL has no effect: put a key prefix into \

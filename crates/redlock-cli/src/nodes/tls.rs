@@ -47,6 +47,8 @@ impl Certificates {
         let Some(url) = urls.iter().find(|url| urls::has_tls(url)) else {
             return Ok(Self::default());
         };
+        // One URL stands for all, because etcd beside other nodes is refused later. Only the client
+        // for Redis uses the system's CAs.
         if !urls::is_etcd(url) {
             check_system_authorities()?;
         } else if args.tls_ca.is_none() {
@@ -104,9 +106,9 @@ impl Certificates {
     /// they are usable.
     fn read_again(self) -> io::Result<redis::TlsCertificates> {
         let read = |path: Option<PathBuf>| path.as_deref().map(read_pem).transpose();
-        let authority = read(self.files.authority);
         let certificate = read(self.files.certificate)?;
         let key = read(self.files.key)?;
+        let authority = read(self.files.authority)?;
 
         // What has come from a pipe keeps its first contents.
         let client_tls = self.identity.map(|initial| redis::ClientTlsConfig {
@@ -115,7 +117,7 @@ impl Certificates {
         });
         Ok(redis::TlsCertificates {
             client_tls,
-            root_cert: authority?.or(self.authority),
+            root_cert: authority.or(self.authority),
         })
     }
 

@@ -222,6 +222,7 @@ pub(super) fn cell(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
 
     for (at, character) in text.char_indices() {
+        // Control characters, such as a tab, are left to `printable`.
         let is_space = character.is_whitespace() && !character.is_control();
         let is_at_either_end = at == 0 || Some(at) == last;
         if character == '\\' {

@@ -162,6 +162,7 @@ fn refusal(key: &Key, args: &ReleaseArgs) -> Option<&'static str> {
 fn without_release(store: &Store, status: &Status) -> Result<Code, Failure> {
     let (code, rest) = match status.verdict() {
         Verdict::Free => {
+            // A name with `*` may be free only because the user has meant it as a pattern.
             if let Some(hint) = key_name::no_pattern(&status.resource) {
                 note(hint);
             }
@@ -267,6 +268,7 @@ fn confirm(state: &str) -> bool {
         "{state}.\nIf the holder still runs, it goes on until its next renewal, while another \
          client may begin.\nRelease it? [y/N] "
     );
+    // If standard output is redirected, the user would not see the question there.
     if io::stdout().is_terminal() {
         print(&question);
     } else {

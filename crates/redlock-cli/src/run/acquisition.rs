@@ -125,7 +125,7 @@ impl Acquisition<'_> {
 
         match self.warning(&status, started) {
             Some(reason) => reporter.print(reason),
-            // After a split vote the job may run nowhere.
+            // After a split vote no client has a majority of the nodes, so the job may run nowhere.
             None if self.always_reports || failure.reason == NotAcquiredReason::SplitVote => {
                 reporter.print(taken);
             }
@@ -146,6 +146,7 @@ impl Acquisition<'_> {
     ///
     /// If all resources are needed, that is the first that is not free. If one is enough, it is the
     /// first that can ever become free. If there is no such resource, it is the last.
+    /// Returns `None` only for an empty list of resources.
     async fn find_taken(&mut self) -> Option<Status> {
         let mut found = None;
         for resource in self.wanted.resources() {

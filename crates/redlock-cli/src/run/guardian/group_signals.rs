@@ -35,6 +35,7 @@ impl GroupSignals {
     /// Takes a signal that `redlock run` has got, and returns the orders for the guardian.
     pub(crate) fn on_received(&mut self, signal: Signal, now: Instant) -> Vec<Order> {
         match self.recent(signal, now) {
+            // Without a report of the witness, a second signal counts as a request of its own.
             None | Some(SeenBy::Redlock) => {
                 self.note(signal, SeenBy::Redlock, now);
                 vec![Order::Forward(signal)]

@@ -45,6 +45,8 @@ pub(crate) enum Event {
 
 impl Guardian {
     /// Starts the guardian, which starts the command. `prepare` sets the environment of both.
+    /// `foreground` moves the command into the foreground of the terminal. `mask` has the signals
+    /// that were blocked when this program was started.
     pub(crate) fn start(
         args: &RunArgs,
         lease: &Lease,
@@ -56,6 +58,7 @@ impl Guardian {
         let sigchld = unix::signal(SignalKind::child())?;
 
         let (their_orders, mut orders) = io::pipe()?;
+        // If the guardian stops reading, `send` must not block the runtime that renews the lease.
         let non_blocking = true;
         ioctl_fionbio(&orders, non_blocking)?;
         // The first order waits in the pipe, so the guardian knows the end of the lease from its
@@ -70,6 +73,7 @@ impl Guardian {
             foreground,
         };
         let mut command = settings.command(&args.command)?;
+        // The guardian receives both pipes and the real standard input through a socket.
         command.stdin(pipes::send(their_orders, their_reports)?);
         prepare(&mut command);
 
@@ -97,7 +101,7 @@ impl Guardian {
     /// Waits for the next event. Dropping the future loses none.
     pub(crate) async fn recv(&mut self) -> io::Result<Event> {
         loop {
-            self.wait_for_children();
+            self.reap_children();
             // When the pipe has closed, only the exit of the guardian is left to wait for.
             let Some(reports) = &self.reports else {
                 match self.status {
@@ -112,6 +116,7 @@ impl Guardian {
                 _ = self.sigchld.recv() => continue,
             }
 
+            // A frame is so short that a pipe passes it on in one piece.
             let mut frame = Frame::default();
             match reports.try_read(&mut frame) {
                 Ok(0) => self.reports = None,
@@ -126,9 +131,9 @@ impl Guardian {
         }
     }
 
-    /// Waits for all children that have ended. Process 1 of a container has others besides the
-    /// guardian.
-    fn wait_for_children(&mut self) {
+    /// Reaps all children that have ended, without blocking. Process 1 of a container has others
+    /// besides the guardian.
+    fn reap_children(&mut self) {
         while let Ok(Some((child, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
             if child == self.pid && self.status.is_none() {
                 self.status = Status::of(status);
@@ -147,8 +152,11 @@ impl Guardian {
     /// Only the guardian knew which orphans belong to the work, so they are left alone unless they
     /// are in `group`.
     pub(crate) async fn kill_abandoned_work(&mut self, group: Pid, lease: &Lease) -> Vec<String> {
-        let mut system = System::new(group, adopt_orphans());
+        // `start` has asked for this already. The call is repeated to learn whether it works here.
+        let adopts_orphans = adopt_orphans();
+        let mut system = System::new(group, adopts_orphans);
         let mut work = Work::new(group.as_raw_pid());
+        // `note_daemons` updates the processes of the work, and takes the orphans for daemons.
         work.note_daemons(system.read(Detail::Complete));
 
         loop {
@@ -158,7 +166,7 @@ impl Guardian {
             system.send(Signal::KILL, &batch.targets);
 
             sleep(CHECK_INTERVAL).await;
-            self.wait_for_children();
+            self.reap_children();
             work.note_daemons(system.read(Detail::Complete));
 
             if work.has_ended() || work.is_out_of_reach() || !lease.is_valid() {
