@@ -97,6 +97,11 @@ impl Candidates {
             .filter(|address| self.find(address).is_none() && !is_backup(address))
             .collect();
 
+        // A proxy may rewrite the addresses in the replies of sentinels. No name matches then, and
+        // confirmations can only be counted. A single unlisted replica does not show such a proxy,
+        // because it may just have joined.
+        let are_names_rewritten = unlisted.len() >= 2 && unlisted.len() == confirming.len();
+
         let mut missing = Vec::new();
         for candidate in &self.0 {
             let has_confirmed = candidate.names.iter().any(|it| confirming.contains(it));
@@ -105,7 +110,10 @@ impl Candidates {
             }
 
             // It may have confirmed under an unlisted address. Each stands for one replica only.
-            if let Some(index) = unlisted.iter().position(|it| candidate.may_be_at(it)) {
+            let alias = unlisted
+                .iter()
+                .position(|it| are_names_rewritten || candidate.may_be_at(it));
+            if let Some(index) = alias {
                 unlisted.swap_remove(index);
             } else {
                 missing.extend(candidate.names.first().map(|name| &**name));
@@ -193,6 +201,9 @@ mod tests {
             ("a:1", "127.0.0.1:2", "a:1"),
             ("a:1 b:1", "127.0.0.1:1", "b:1"),
             ("a:1 127.0.0.1:1", "127.0.0.1:1", "a:1"),
+            ("proxy:1 proxy:2", "a:1 b:1", ""),
+            ("proxy:1 proxy:2 proxy:3", "a:1 b:1", "proxy:3"),
+            ("a:1 b:1", "b:1 new:1 new:2", "a:1"),
             ("unannounced", "a:1", ""),
             ("unannounced", "backup:0", "unannounced"),
             ("unannounced", "out:1", "unannounced"),
