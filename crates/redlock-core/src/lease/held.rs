@@ -285,7 +285,8 @@ impl LeaseMachine {
 
         if self.needs_whole_ttl() {
             // This extension was to prepare a hand-over, and the driver releases the lease if that
-            // fails. With this operation the error says so, and not that the lease is still held.
+            // fails. The field `operation` selects the message of the error: with `Release`, it is
+            // "not handed over, so the lease is released" in place of "not lost either".
             cause.operation = Operation::Release;
         }
         self.outbox

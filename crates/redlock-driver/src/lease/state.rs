@@ -347,8 +347,10 @@ impl LockedLease {
     #[inline]
     fn update_awaited(&mut self, node: NodeId, reply: &Result<Reply, Fault>) -> bool {
         let named = match reply {
-            // A delete that finds no key of ours says nothing about the keys of others.
+            // The reply may be to any command. A delete replies 0 if it finds no key of ours, which
+            // says nothing about the keys of others. So what the node has named before stays.
             Ok(Reply::Int(0)) => return false,
+            // Any other result replaces what the node has named before, even if it names nothing.
             Ok(reply) => reply.taken_key(),
             Err(_) => None,
         };

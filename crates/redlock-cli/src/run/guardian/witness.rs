@@ -79,11 +79,14 @@ impl Witness {
             connection.open_queries += 1;
         }
 
+        // The witness reports its signals before it replies to the query.
         let deadline = Instant::now() + REPLY_TIMEOUT;
         let mut signals = Vec::new();
         while connection.open_queries > 0 {
             match timeout_at(deadline, connection.read()).await {
-                Ok(Ok(signal)) => signals.extend(signal),
+                Ok(Ok(Some(signal))) => signals.push(signal),
+                // This is the reply to a query, for which `read` has lowered `open_queries`.
+                Ok(Ok(None)) => {}
                 // The witness has ended or is late. `recv` handles both.
                 Ok(Err(_)) | Err(_) => break,
             }

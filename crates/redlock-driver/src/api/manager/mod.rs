@@ -409,8 +409,9 @@ impl<R: Runtime> Manager<R> {
         let (sender, closed) = oneshot::channel();
         let finish = async move {
             let settled = async {
-                // The first poll ends the pause of a node that is down. The end of a claim (the
-                // lease on an item of a queue) may wait for that.
+                // `settled` is polled once here only for its first step: a node that is down and has
+                // pending releases dials at once, without its backoff. The claim of a queue's item
+                // ends only with its repeated release, so `idle` would wait for that backoff.
                 for node in &nodes {
                     let _ = node.settled().now_or_never();
                 }

@@ -319,10 +319,12 @@ impl<S> NodeMachine<S> {
     ) -> Result<(), Cause> {
         self.releases.on_request(&entry.request);
 
-        // A user's connection has timeouts of its own. Only the script that ends a claim of a queue
-        // gets one here, because its worker waits for the repetition.
+        // A connection that the user supplies has timeouts of its own, so the machine starts none
+        // for it. The exception is the script that completes or returns an item of a queue: its
+        // caller waits until it is sent again, and only our timeout causes that.
         let ends_claim = entry.request.role == Role::Release && entry.request.is_script();
         if self.is_unmanaged && !ends_claim {
+            // This starts no timeout. It applies if the request is a release, and is repeated.
             entry.reply_timeout = UNMANAGED_TIMEOUT;
         } else {
             let timeout = admission::start_timeout(now, entry, options)?;

@@ -341,8 +341,11 @@ impl<S> Pipeline<S> {
         self.judge_own_reply(entry, reply, batch, waiting)
     }
 
-    /// Decides whether a request with a reply of its own is sent again. There are two reasons: the
-    /// server has rejected its syntax, or that of a release which should have freed its key.
+    /// Decides whether a request with a reply of its own is sent again. There are two reasons:
+    ///
+    /// - The server has rejected the syntax of the request.
+    /// - The request has found a key taken, and the server has rejected the syntax of the previous
+    ///   holder's release. That release is sent again, and frees the key.
     #[inline]
     fn judge_own_reply(
         &mut self,
