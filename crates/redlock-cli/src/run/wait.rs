@@ -21,8 +21,10 @@ pub(super) enum WaitResult {
     Interrupted(Signal),
 }
 
-/// Acquires the lease within `limit`. One attempt is repeated within `retry_time` while the nodes
-/// are slow. Runs `progress` at the same time.
+/// Acquires the lease within `limit`. Runs `progress` at the same time.
+///
+/// With `WaitLimit::Once`, it does not wait for a resource that is taken, but tries again for
+/// `retry_time` while the nodes are slow.
 pub(super) async fn wait_for_lease(
     lock: &Wanted,
     limit: WaitLimit,

@@ -167,7 +167,8 @@ impl MemoryNode {
     }
 
     /// Does what [`submit`](Self::submit) does, for a [delayed
-    /// release](crate::LeaseMachine::delayed_release). The keys get the ttl of the intent.
+    /// release](crate::LeaseMachine::delayed_release). That keeps the keys for the rest of
+    /// `hold_at_least`, which is the ttl in `command.intent`.
     ///
     /// # Errors
     /// As for [`submit`](Self::submit).

@@ -50,9 +50,10 @@ impl<R: Runtime> LeaseInner<R> {
         state.completions().subscribe_to_loss()
     }
 
-    /// Returns why the lease is lost, if it is. Reads the clock, so that the result is right before
-    /// the timer has fired.
+    /// Returns why the lease is lost, if it is. Reads the clock, so that the result is correct even
+    /// if the timer has not fired yet.
     pub(crate) fn loss(self: &Arc<Self>) -> Option<LossReason> {
+        // This fails in a forked child, where the lease still belongs to the parent.
         if self.check_process().is_err() {
             return Some(LossReason::Closed);
         }

@@ -1168,12 +1168,13 @@ impl<S> NodeMachine<S> {
             return;
         }
 
-        // Its unanswered acquires may still be executed, so their releases must follow them there.
+        // Its unanswered acquires may still be executed, so their releases must follow them there:
+        // both those that wait for their first try, and the pending ones.
         connection.retire();
         for entry in self.waiting.entries_mut() {
             self.releases.follow_acquire(&mut connection, entry);
         }
-        self.releases.follow_acquires(&mut connection);
+        self.releases.copy_pending_to(&mut connection);
         self.connections.add_retired(connection);
 
         self.close_finished();

@@ -412,7 +412,8 @@ impl Machine {
                 }
             }
             Step::ReportDeath(signal) => {
-                // Processes that are still waited for are not left running.
+                // The notice names processes that will run on without the lease. While the guardian
+                // still waits for the work, there are none to name.
                 let left = if self.has_work() {
                     None
                 } else {

@@ -208,7 +208,7 @@ impl<S> PendingReleases<S> {
     }
 
     /// Calls [`follow_acquire`](Self::follow_acquire) for each pending release.
-    pub(crate) fn follow_acquires(&mut self, retired: &mut Pipeline<S>) {
+    pub(crate) fn copy_pending_to(&mut self, retired: &mut Pipeline<S>) {
         let mut pending = mem::take(&mut self.pending);
         for release in &mut pending {
             self.follow_acquire(retired, &mut release.entry);

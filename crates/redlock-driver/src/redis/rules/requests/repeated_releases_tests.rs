@@ -168,7 +168,7 @@ fn release_follows_only_its_own_acquire_to_a_retired_connection() {
         retired.retire();
 
         let mut releases = pending(&[0], &mut Outbox::new());
-        releases.follow_acquires(&mut retired);
+        releases.copy_pending_to(&mut retired);
         assert_eq!(retired.len(), 1 + copies);
         assert!(releases.has_pending());
     }
