@@ -89,7 +89,7 @@ impl Options {
             match word.as_str() {
                 // Scripts may name this group as released states do.
                 "--only" => {
-                    options.only = Some(value()?.replace("hand-over", Group::HolderChange.name()))
+                    options.only = Some(value()?.replace("hand-over", Group::HolderChange.name()));
                 }
                 "--long" => options.long = true,
                 "--instructions" => options.instructions = true,
