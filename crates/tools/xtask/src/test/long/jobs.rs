@@ -52,7 +52,7 @@ pub(super) const JOBS: &[LongJob] = &[
     optimized(
         "late-sentinels",
         UNDER_LOAD,
-        &[tests(DRILLS, &["evidence::"])],
+        &[tests(DRILLS, &["evidence::", "--test-threads=4"])],
     ),
     optimized(
         "outages",
