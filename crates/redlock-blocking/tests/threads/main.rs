@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod deployments;
+mod lease;
 mod listener;
 mod methods;
 mod several;

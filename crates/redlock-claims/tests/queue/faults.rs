@@ -4,10 +4,14 @@ use std::fs;
 use std::path::PathBuf;
 
 use redis::cmd;
-use redlock_tests::harness::{HANG_LIMIT, Relay, Server, may_own_servers, unique, unused_address};
+use redlock_tests::harness::{
+    HANG_LIMIT, Relay, Server, Stopwatch, may_own_servers, unique, unused_address,
+};
 use redlock_tokio::Error;
 
-use crate::support::{Fixture, claim, eventually, ms, next, queue, short};
+use crate::support::{
+    Fixture, Queue, claim, eventually, expire_claims, ms, next, queue, unrenewed,
+};
 
 #[tokio::test]
 async fn claim_without_a_reply_gives_its_item_back() {
@@ -176,7 +180,7 @@ async fn part_of_a_script_in_the_log_loses_no_item() {
         "set aside",
     ] {
         let server = Server::builder().appendonly(true).start();
-        let queue = queue(&server.url(), "log", short);
+        let queue = queue(&server.url(), "log", unrenewed);
         queue.add("a", "").await.unwrap();
         queue.add("b", "").await.unwrap();
         match script {
@@ -202,10 +206,11 @@ async fn part_of_a_script_in_the_log_loses_no_item() {
         let commands = (begin + 5..log.len() - 3).filter(|at| log[*at..].starts_with(b"\r\n*"));
         for cut in commands.map(|at| at + 4) {
             fs::write(&file, &log[..cut]).unwrap();
-            server.restart();
-            // The first try may find the old connection.
-            while queue.add("next", "").await.is_err() {}
-            server.restart();
+            restart(&server, &queue).await;
+            queue.add("next", "").await.unwrap();
+            restart(&server, &queue).await;
+            expire_claims(&server, "log");
+
             let mut seen = Vec::new();
             while !["b", "next"]
                 .iter()
@@ -213,8 +218,7 @@ async fn part_of_a_script_in_the_log_loses_no_item() {
                 || (script != "complete" && !seen.contains(&"a".to_owned()))
             {
                 if script == "set aside" {
-                    // The claim runs out, and the next look may set the item aside.
-                    tokio::time::sleep(ms(200)).await;
+                    // The claim has run out, and the next call may set the item aside.
                     if let Some(claim) = queue.try_claim().await.unwrap() {
                         claim.release().await.unwrap();
                     }
@@ -233,6 +237,16 @@ async fn part_of_a_script_in_the_log_loses_no_item() {
             }
             server.kill();
         }
+    }
+}
+
+/// Restarts the server, and waits until the queue has a new connection.
+async fn restart(server: &Server, queue: &Queue) {
+    server.restart();
+
+    let watch = Stopwatch::start();
+    while let Err(error) = queue.counts().await {
+        assert!(watch.elapsed() < HANG_LIMIT, "{error}");
     }
 }
 

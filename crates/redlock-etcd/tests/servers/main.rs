@@ -18,7 +18,7 @@ mod relay;
 mod repeated_requests;
 mod several;
 
-/// The tests of the released states. The other modules do not repeat them.
+/// The tests of the released states.
 #[rustfmt::skip]
 #[allow(clippy::all, deprecated, unused, reason = "released files are not edited")]
 #[path = "../../../../tests/released"]

@@ -1,10 +1,13 @@
 //! What a lease on etcd does that one on Redis does not.
 
-use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, Stopwatch};
-use redlock_tokio::{Error, Manager};
+use std::time::Duration;
+
+use redlock_conformance::check_transport;
+use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, Stopwatch, wait_until};
+use redlock_tokio::{Config, Error, LossReason, Manager, Tokio};
 
 use crate::relay::{GrpcRelay, NO_LEADER};
-use crate::{eventually, manager, patient};
+use crate::{eventually, manager, node, patient};
 
 #[tokio::test]
 async fn close_waits_until_etcd_leases_are_revoked() {
@@ -71,4 +74,93 @@ async fn fencing_by_clock_is_refused() {
         manager.verify(HANG_LIMIT).await,
         Err(Error::FencingUnsupported(_))
     ));
+}
+
+#[tokio::test]
+async fn transport_conforms() {
+    let servers = EtcdCluster::start(1);
+    let runtime = Tokio::default();
+    let transport = node(&servers).transport(&runtime).unwrap();
+    check_transport(runtime, transport)
+        .await
+        .unwrap_or_else(|violation| panic!("{violation}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lease_has_a_growing_token_and_leaves_nothing_behind() {
+    let servers = EtcdCluster::start(1);
+    let manager = manager(&servers, patient());
+    let lock = manager.lock("orders:42");
+    let mut last = None;
+    for _ in 0..3 {
+        let lease = lock.acquire().await.unwrap();
+        let token = lease.fencing_token();
+        assert!(token > last, "{token:?} after {last:?}");
+        last = token;
+        assert!(lock.try_acquire().await.is_err());
+        lease.extend(HANG_LIMIT).await.unwrap();
+        assert_eq!(lease.fencing_token(), token);
+        lease.release().await.unwrap();
+    }
+    wait_until("all etcd leases are revoked", HANG_LIMIT, || {
+        servers.ctl(&["lease", "list"]).contains("found 0 leases")
+    });
+    assert_eq!(
+        servers.ctl(&["get", "--prefix", "", "--keys-only"]).trim(),
+        ""
+    );
+}
+
+#[tokio::test]
+async fn dropped_acquires_leave_no_key() {
+    let servers = EtcdCluster::start(1);
+    let manager = manager(&servers, patient());
+    for delay in 0..30 {
+        let lock = manager.lock("r");
+        let acquire = tokio::time::timeout(Duration::from_micros(delay * 300), lock.try_acquire());
+        drop(acquire.await);
+    }
+    manager
+        .lock("r")
+        .acquire_within(HANG_LIMIT)
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
+    manager.close().await;
+    assert_eq!(
+        servers.ctl(&["get", "--prefix", "", "--keys-only"]).trim(),
+        ""
+    );
+}
+
+#[tokio::test]
+async fn deleted_key_ends_the_lease() {
+    let servers = EtcdCluster::start(1);
+    let lock = manager(&servers, patient())
+        .lock("r")
+        .auto_renew(Duration::from_millis(100));
+    let lease = lock.acquire().await.unwrap();
+    servers.ctl(&["del", "r"]);
+    assert!(matches!(lease.lost().await, LossReason::Refused));
+}
+
+#[tokio::test]
+async fn restart_guard_is_accepted() {
+    let servers = EtcdCluster::start(1);
+    let manager = manager(
+        &servers,
+        Config::builder()
+            .restart_guard(HANG_LIMIT)
+            .operation_timeout(HANG_LIMIT / 2),
+    );
+    manager
+        .lock("r")
+        .acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
 }

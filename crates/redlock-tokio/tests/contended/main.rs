@@ -8,21 +8,13 @@
 )]
 
 mod faults;
+mod foreign_keys;
 mod line;
 mod many_resources;
 mod replicas;
 mod stale_writes;
 mod tickets;
 mod witness;
-
-/// The tests of the released states.
-#[rustfmt::skip]
-#[allow(clippy::all, deprecated, unused, reason = "released files are not edited")]
-#[path = "../../../../tests/released"]
-mod released {
-    #[path = "9ec0e89/redlock-tokio/tests/contended/foreign_keys.rs"]
-    mod foreign_keys;
-}
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

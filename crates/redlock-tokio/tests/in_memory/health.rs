@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redlock_tests::harness::Warnings;
 use redlock_tokio::events::Event;
-use redlock_tokio::{CauseKind, Config, Manager, MemoryServer, NodeState, Tokio};
+use redlock_tokio::{CauseKind, Config, Locks, Manager, MemoryServer, NodeState, Tokio};
 use tokio::time::{sleep, timeout};
 
 fn ms(millis: u64) -> Duration {
@@ -140,4 +140,135 @@ async fn taken_resource_is_transient_and_a_closed_manager_is_not() {
     );
     manager.close().await;
     assert!(!lock.try_acquire().await.unwrap_err().is_transient());
+}
+
+#[tokio::test(start_paused = true)]
+async fn outage_keeps_its_beginning_and_is_logged_once() {
+    let (server, warnings) = (MemoryServer::new(Tokio::default()), Warnings::record());
+    let manager = Manager::single(&server, Config::default()).unwrap();
+    let health = manager.health();
+    let node = &health.nodes()[0];
+    assert_eq!(
+        (node.name(), node.state(), node.primary()),
+        (server.name(), &NodeState::Unused, None)
+    );
+    assert!(health.is_usable());
+    manager
+        .lock("a")
+        .acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
+    assert_eq!(state(&manager, 0), NodeState::Connected);
+
+    server.refuse(true);
+    manager.lock("a").try_acquire().await.unwrap_err();
+    sleep(ms(2_000)).await;
+    assert_eq!(
+        outage(&manager, 0),
+        Some((ms(2_000), CauseKind::Unreachable))
+    );
+    server.refuse(false);
+    server.hang();
+    manager.holder("a").await.unwrap_err();
+    assert_eq!(outage(&manager, 0), Some((ms(2_500), CauseKind::Timeout)));
+    assert!(!manager.health().is_usable());
+
+    server.resume();
+    manager.holder("a").await.unwrap();
+    assert_eq!(state(&manager, 0), NodeState::Connected);
+    assert_eq!(
+        warnings.outages_of(server.name()),
+        ["node is down", "node is back"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_probe_or_lease_finds_a_silent_minority() {
+    for by_lease in [false, true] {
+        let servers = [(); 3].map(|()| MemoryServer::new(Tokio::default()));
+        let manager = Manager::redlock(&servers, Config::default()).unwrap();
+        servers[2].hang();
+        let _lease = match by_lease {
+            true => Some(manager.lock("a").acquire().await.unwrap()),
+            false => manager.holder("a").await.map(|_| None).unwrap(),
+        };
+        sleep(ms(499)).await;
+        assert_eq!(state(&manager, 2), NodeState::Unused);
+        sleep(ms(101)).await;
+        assert_eq!(outage(&manager, 2), Some((ms(100), CauseKind::Timeout)));
+        assert!(manager.health().is_usable());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_is_down_for_late_replies_and_not_for_impatient_callers() {
+    let server = MemoryServer::new(Tokio::default());
+    let manager = Manager::single(&server, Config::default()).unwrap();
+    server.set_reply_delay(ms(100));
+    server.set("a", "another client", None);
+    manager.lock("a").acquire_within(ms(10)).await.unwrap_err();
+    timeout(ms(10), manager.holder("a")).await.unwrap_err();
+    sleep(ms(5_000)).await;
+    assert_eq!(state(&manager, 0), NodeState::Connected);
+
+    server.set_reply_delay(ms(600));
+    manager.lock("b").try_acquire().await.unwrap_err();
+    sleep(ms(5_000)).await;
+    assert_eq!(outage(&manager, 0), Some((ms(5_000), CauseKind::Timeout)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_is_down_until_its_restart_guard_is_over() {
+    let server = MemoryServer::new(Tokio::default());
+    let config = Config::builder()
+        .ttl(ms(1_000))
+        .restart_guard(ms(5_000))
+        .build()
+        .unwrap();
+    let manager = Manager::single(&server, config).unwrap();
+    server.restart_empty();
+    manager.holder("a").await.unwrap();
+    assert_eq!(outage(&manager, 0), Some((ms(0), CauseKind::Quarantined)));
+    sleep(ms(4_000)).await;
+    assert_eq!(
+        outage(&manager, 0),
+        Some((ms(4_000), CauseKind::Quarantined))
+    );
+    sleep(ms(1_000)).await;
+    assert_eq!(state(&manager, 0), NodeState::Connected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_failed_call_counts_once_as_taken_or_unreachable() {
+    let server = MemoryServer::new(Tokio::default());
+    let manager = Manager::single(&server, Config::default()).unwrap();
+    let (one, any) = (manager.lock("a"), manager.lock_any(["a", "b"]));
+    let all = Locks::new([manager.lock("a"), manager.lock("b")]);
+    let nine_calls = async || {
+        one.acquire().await.unwrap_err();
+        one.try_acquire().await.unwrap_err();
+        one.acquire_within(ms(900)).await.unwrap_err();
+        any.acquire().await.unwrap_err();
+        any.try_acquire().await.unwrap_err();
+        any.acquire_within(ms(900)).await.unwrap_err();
+        all.acquire().await.unwrap_err();
+        all.try_acquire().await.unwrap_err();
+        all.acquire_within(ms(900)).await.unwrap_err();
+        (manager.stats().taken, manager.stats().unreachable)
+    };
+    ["a", "b"]
+        .into_iter()
+        .for_each(|name| server.set(name, "another client", None));
+    assert_eq!(nine_calls().await, (9, 0));
+    server.refuse(true);
+    assert_eq!(nine_calls().await, (9, 9));
+
+    let before = manager.stats().not_acquired;
+    one.acquire().await.unwrap_err();
+    one.try_acquire().await.unwrap_err();
+    one.acquire_within(ms(900)).await.unwrap_err();
+    assert_eq!(manager.stats().not_acquired, before + 3);
 }

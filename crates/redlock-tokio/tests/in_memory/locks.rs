@@ -10,7 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use redlock_tokio::{Config, ConfigError, Error, Locks, Manager, MemoryServer, Renewal, Tokio};
+use redlock_tokio::{
+    Config, ConfigError, Error, Leases, Locks, LocksRunError, LossReason, Manager, MemoryServer,
+    NotAcquiredReason, Renewal, Tokio,
+};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -253,4 +256,181 @@ async fn counter_that_is_the_resource_of_another_part_is_refused() {
         elsewhere.lock("y"),
     ]);
     allowed.acquire().await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn impossible_sets_are_refused_before_anything_is_sent() {
+    let server = server();
+    let (one, other) = (manager(&server), manager(&server));
+    let none = Locks::new([]).acquire().await.unwrap_err();
+    assert_eq!(
+        none.to_string(),
+        "the number of locks is 0: it must be at least 1"
+    );
+    let none = one.lock_any([""; 0]).acquire().await.unwrap_err();
+    assert_eq!(
+        none.to_string(),
+        "the number of resources is 0: it must be at least 1"
+    );
+
+    let twice = Locks::new([one.lock("r"), one.lock("s"), one.lock("r")])
+        .acquire()
+        .await
+        .unwrap_err();
+    assert_eq!(
+        (twice.part, matches!(twice.error, Error::AlreadyHeld(_))),
+        (2, true),
+        "{twice}"
+    );
+    let invalid = Locks::new([one.lock("r"), other.lock("s").ttl(ms(1))])
+        .acquire()
+        .await
+        .unwrap_err();
+    assert_eq!((invalid.part, &*invalid.resource), (1, "s"));
+    assert!(
+        matches!(invalid.error, Error::Config(ConfigError::TooShort { .. })),
+        "{invalid}"
+    );
+    assert_eq!((one.stats(), other.stats()), Default::default());
+
+    // The same name at two servers is no problem.
+    let elsewhere = manager(&self::server());
+    Locks::new([one.lock("r"), elsewhere.lock("r")])
+        .acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
+}
+
+/// A part that has ended before the others came does not count as held. If there is time, it is acquired again.
+#[tokio::test(start_paused = true)]
+async fn part_that_ends_too_early_is_not_reported_as_held() {
+    let (fast, slow) = (server(), server());
+    slow.set_reply_delay(ms(20));
+    let brief = manager(&fast)
+        .lock("brief")
+        .configure(|settings| settings.max_hold(ms(10)));
+    let both = Locks::new([manager(&slow).lock("slow"), brief]);
+    let failure = both.try_acquire().await.unwrap_err();
+    let Error::NotAcquired(reason) = &failure.error else {
+        panic!("{failure}")
+    };
+    assert_eq!(
+        (failure.part, reason.reason),
+        (1, NotAcquiredReason::ExpiredWhileAcquiring),
+        "{failure}"
+    );
+    settle().await;
+    assert!(fast.keys().is_empty() && slow.keys().is_empty());
+
+    let leases = both.acquire_within(ms(1_000)).await.unwrap();
+    assert!(leases.is_valid());
+}
+
+#[tokio::test(start_paused = true)]
+async fn run_returns_the_value_or_names_the_lost_part() {
+    let server = server();
+    let manager = manager(&server);
+    let both = Locks::new([manager.lock("a"), manager.lock("b")]);
+    let run = {
+        let both = both.clone();
+        // In a spawned task, which needs a future that is `Send`.
+        tokio::spawn(async move { both.run(async |leases: &Leases| leases.iter().len()).await })
+    };
+    assert_eq!(run.await.unwrap().unwrap(), 2);
+    assert!(server.keys().is_empty());
+
+    let result = both.run(async |_| server.remove("b")).await;
+    let Err(LocksRunError::LostMeanwhile { lost, done: true }) = result else {
+        panic!("{result:?}")
+    };
+    assert_eq!(lost.part, 1);
+    assert!(matches!(lost.into(), Error::LockLost(lost) if lost.reason == LossReason::Refused));
+    assert!(server.keys().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn lock_any_waits_for_the_first_release() {
+    let server = server();
+    let (holder, waiter) = (manager(&server), manager(&server));
+    let any = waiter
+        .lock_any(["gpu:0", "gpu:1", "gpu:1", "gpu:2"])
+        .ttl(ms(60_000));
+    assert_eq!(
+        any.resources().collect::<Vec<_>>(),
+        ["gpu:0", "gpu:1", "gpu:2"]
+    );
+    assert_eq!(any.config().unwrap().ttl().as_duration(), ms(60_000));
+
+    let mut held = Vec::new();
+    for _ in 0..3 {
+        held.push(
+            holder
+                .lock_any(any.resources())
+                .auto_renew(Renewal::ThirdOfTtl)
+                .acquire()
+                .await
+                .unwrap(),
+        );
+    }
+    let start = Instant::now();
+    let Err(Error::NotAcquired(failure)) = any.try_acquire().await else {
+        panic!("all are taken")
+    };
+    assert!(failure.is_taken() && start.elapsed() < ms(5));
+    let Err(Error::NotAcquired(failure)) = any.acquire().await else {
+        panic!("all are taken")
+    };
+    assert!(failure.is_taken() && start.elapsed() > ms(400) && start.elapsed() < ms(700));
+
+    let waits = tokio::spawn(async move { any.acquire_within(ms(60_000)).await });
+    sleep(ms(10_000)).await;
+    assert!(!waits.is_finished());
+    let start = Instant::now();
+    let freed = held.swap_remove(1);
+    let resource = freed.resource().to_owned();
+    freed.release().await.unwrap();
+    let lease = waits.await.unwrap().unwrap();
+    assert_eq!(lease.resource(), resource);
+    assert!(start.elapsed() < ms(5), "{:?}", start.elapsed());
+    drop((lease, held));
+    settle().await;
+    assert!(server.keys().is_empty());
+}
+
+/// A server that does not reply costs one operation timeout, and not one for each resource.
+#[tokio::test(start_paused = true)]
+async fn lock_any_fails_after_one_timeout_if_redis_is_down() {
+    let server = server();
+    server.hang();
+    let start = Instant::now();
+    let names = (0..20).map(|number| format!("gpu:{number}"));
+    let Err(Error::NotAcquired(failure)) = manager(&server).lock_any(names).try_acquire().await
+    else {
+        panic!("the server hangs")
+    };
+    assert!(
+        failure.is_unreachable() && start.elapsed() < ms(600),
+        "{:?}",
+        start.elapsed()
+    );
+}
+
+/// The first lock is acquired and given back while the second one is taken. Its resource must not stay locked.
+#[tokio::test(start_paused = true)]
+async fn least_span_counts_only_for_leases_that_the_caller_gets() {
+    let (free, taken) = (server(), server());
+    let span = ms(3_600_000);
+    taken.set("r", "another client", None);
+    let all =
+        Locks::new([&free, &taken].map(|server| manager(server).lock("r").hold_at_least(span)));
+    all.acquire_within(ms(1_000)).await.unwrap_err();
+    sleep(ms(100)).await;
+    assert_eq!(free.get("r"), None);
+    taken.remove("r");
+    all.acquire().await.unwrap().release().await.unwrap();
+    sleep(ms(100)).await;
+    assert!(free.get("r").is_some() && taken.get("r").is_some());
 }

@@ -64,8 +64,8 @@ Tasks:
                   runs leases through N simulated worlds of trouble, 20000 by default, from seed SEED on; or
                   only the one of seed S, and shows it line by line. A mode breaks one assumption, which must
                   lead to two holders; `sim --help` lists them
-  test            tests the product on a real Redis: the core, the simulation, each adapter, queues, the program and
-                  the released programs. On Debian and Ubuntu it fetches a redis-server if there is none
+  test            tests the product on a real Redis: the core, the simulation, each adapter, queues and the
+                  program. On Debian and Ubuntu it fetches a redis-server if there is none
   test --long [JOB]...
                   what must hold before a release, as jobs of at most 20 minutes: all, or those that are named
   test --long --summary

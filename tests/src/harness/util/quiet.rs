@@ -65,7 +65,7 @@ mod tests {
             thread.unwrap().join().unwrap()
         };
         assert_eq!(
-            admits_ordinary_and_quiet("items::known_id_keeps_its_payload"),
+            admits_ordinary_and_quiet("line::managers_get_similar_shares"),
             (false, false)
         );
         assert_eq!(

@@ -1,6 +1,8 @@
 //! Queues on a `MemoryServer`, in paused time. `differential` shows that the scripts do the same.
 
+mod crashes;
 mod differential;
+mod expiry;
 
 use std::time::Duration;
 
@@ -12,9 +14,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::support::{claim, ms, next, numbers, short};
 
-pub(crate) const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_secs(3_600);
 
-pub(crate) fn start() -> (MemoryServer, Manager, Claims) {
+fn start() -> (MemoryServer, Manager, Claims) {
     let server = MemoryServer::new(Tokio::default());
     let manager = Manager::single(&server, Config::default()).unwrap();
     let queue = Claims::new(&manager, "work").unwrap();

@@ -1,6 +1,7 @@
 //! Tests of `redlock queue`.
 
 mod all_items;
+mod errors;
 mod lists;
 mod operator;
 mod overview;

@@ -1,10 +1,49 @@
 //! What an operator does with a queue, on each kind of deployment.
 
-use redlock_tests::harness::{Cluster, SentinelDeployment, Server, may_own_servers};
+use redlock_tests::harness::{Cluster, SentinelDeployment, Server, may_own_servers, unique};
 use serde_json::json;
 
 use super::{fail, objects, worker};
-use crate::support::{Finished, redlock};
+use crate::support::{Finished, call, redlock, shared};
+
+/// Runs only commands that the help prints.
+#[tokio::test(flavor = "multi_thread")]
+async fn help_leads_to_a_failed_item_its_reason_and_its_revival() {
+    let ((_nodes, urls), name) = (shared(1), unique("cli:help"));
+    let queue = worker(&urls[0], &name);
+    fail(&queue, "image-17", "s3://in/17.png", "the file is no image").await;
+
+    let overview = Finished::of(redlock().arg("--help")).succeeded();
+    let line = overview
+        .lines()
+        .find(|line| line.contains("failed items"))
+        .expect(&overview);
+    let help = Finished::of(redlock().args([line.split_whitespace().next().unwrap(), "--help"]))
+        .succeeded();
+    let follow = |purpose: &str, id: &str| {
+        let line = help
+            .lines()
+            .find(|line| line.starts_with("  redlock ") && line.contains(purpose));
+        let command = line
+            .expect(&help)
+            .trim()
+            .split("  ")
+            .next()
+            .unwrap()
+            .replace("NAME", &name)
+            .replace("ID", id);
+        call(&urls, &command.split(' ').skip(1).collect::<Vec<_>>()).succeeded()
+    };
+    let list = follow("the reason", "");
+    let row = list
+        .lines()
+        .find(|row| row.contains("the file is no image"))
+        .expect(&list);
+    follow("again", row.split(' ').next().unwrap());
+    let claim = queue.try_claim().await.unwrap().unwrap();
+    assert_eq!((claim.id(), claim.attempt()), ("image-17", 1));
+    claim.complete().await.unwrap();
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn on_one_redis_with_the_rights_of_a_worker() {

@@ -1,4 +1,7 @@
 //! Chooses the tests of `cargo xtask test`. `cargo xtask check` runs all others, so no test can be left out of both.
+//!
+//! These tests must pass on a busy machine. Released tests are not among them, because their time
+//! limits cannot be edited.
 
 use crate::test::quiet;
 
@@ -20,7 +23,7 @@ pub(super) const PARTS: &[Part] = &[
     ),
     part(
         PROGRAM,
-        "run:: failures::lost_lease failures::killed failures::frozen holders::release released_queue::",
+        "run:: failures::lost_lease failures::killed failures::frozen holders::release queue::errors queue::lists queue::operator",
     ),
     part("crates/redlock-claims/tests/queue/main.rs", ""),
     part("crates/redlock-driver/src/lib.rs", ""),
@@ -28,13 +31,6 @@ pub(super) const PARTS: &[Part] = &[
     part("crates/redlock-blocking/tests/real_servers.rs", ADAPTER),
     part("crates/redlock-async-std/tests/real_servers.rs", ADAPTER),
     part("crates/redlock-tokio/tests/in_memory/main.rs", ""),
-    part("tests/released/tests/modules.rs", ""),
-    part("tests/released/tests/examples.rs", ""),
-    part(
-        "tests/released/2bf268d/redlock-blocking/tests/threads.rs",
-        "",
-    ),
-    part("tests/released/82bc3c5/redlock-tokio/tests/paused.rs", ""),
     part("crates/redlock-cli/src/main.rs", ""),
     part("crates/redlock-blocking/tests/threads/main.rs", ""),
     part("crates/redlock-blocking/src/lib.rs", ""),
@@ -53,9 +49,9 @@ const PROGRAM: &str = "crates/redlock-cli/tests/black_box/main.rs";
 /// These use all that an adapter supplies: a clock, timers, tasks and sockets.
 const ADAPTER: &str = "acquire:: release:: renewal:: cancel::";
 
-/// Nothing runs beside a test that needs a quiet machine, so a part has only these of them.
-const QUIET: [&str; 4] = [
-    "released::",
+/// The only tests of `quiet.txt` that a part has. They pass on a busy machine, and run alone only
+/// because their processes would slow down other tests. The first name is that of unit tests.
+const QUIET: [&str; 3] = [
     "run::work::",
     "work::wrappers::lost_lease",
     "work::wrappers::worker_",
