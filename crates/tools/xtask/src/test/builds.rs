@@ -74,7 +74,7 @@ pub(super) const CENTRAL: Build = Build(&[
 pub(super) const SIMULATION: Build = Build(&["-p", "redlock-simulation"]);
 
 /// The packages with the drills and the tests of contention.
-pub(super) const UNDER_LOAD: Build = Build(&["-p", "redlock-tls-tests", "-p", "redlock-tokio"]);
+pub(super) const UNDER_LOAD: Build = Build(&["-p", "redlock-drills", "-p", "redlock-tokio"]);
 
 /// All packages except the bench, which needs the libraries that it compares redlock with.
 pub(super) const BUILDS: [Build; 2] = [PRODUCT, OTHERS];

@@ -17,7 +17,7 @@ const TESTS: [(&str, &[&str]); 9] = [
     ("crates/redlock-tokio/tests/cluster/main.rs", &[]),
     ("crates/redlock-tokio/tests/clock.rs", &[]),
     (
-        "tests/tls/tests/drills/main.rs",
+        "tests/drills/main.rs",
         &[
             "cluster::planned_failover",
             "sentinel::planned_failover",

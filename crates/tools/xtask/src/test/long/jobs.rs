@@ -168,7 +168,7 @@ const ETCD: Selection = tests(
 
 /// Drills have the default timeouts, which expire on a busy machine. Optimized drills mostly wait, so several run at a time.
 /// Without optimization, the clients of one Sentinel drill take up to 60 % of a core.
-const DRILLS: &str = "tests/tls/tests/drills/main.rs";
+const DRILLS: &str = "tests/drills/main.rs";
 
 const OPERATIONS: &[Selection] = &[
     tests(

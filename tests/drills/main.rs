@@ -51,7 +51,7 @@ drills! {
         change_a_password, replace_a_certificate, move_a_name;
 }
 
-const MANUAL: &str = include_str!("../../../../docs/operations.md");
+const MANUAL: &str = include_str!("../../docs/operations.md");
 
 /// Returns how often a test plays its steps. Returns 0, and reports the test as not run, if it may not start servers.
 fn rounds(long: usize) -> usize {
