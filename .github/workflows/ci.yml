@@ -21,6 +21,9 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
+        with:
+          # The released files are compared with their commits.
+          fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
       # A fixed version, because each version of clippy has new warnings.
       - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95

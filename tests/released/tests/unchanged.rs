@@ -7,10 +7,11 @@
     reason = "a test fails by panicking"
 )]
 
-use std::io::{Write as _, stderr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
+
+use redlock_tests::harness::report_not_run;
 
 #[test]
 fn released_files_are_not_edited() {
@@ -18,15 +19,12 @@ fn released_files_are_not_edited() {
 }
 
 fn compare(commit: &str) {
-    if let Err(reason) = git(&["cat-file", "-e", &format!("{commit}^{{commit}}")]) {
-        // The output of `eprintln!` is not shown if a test passes.
-        writeln!(
-            stderr(),
-            "released files not compared, git does not have their commit: {reason}"
-        )
-        .unwrap();
+    // An archive or a shallow clone lacks the commit.
+    if git(&["cat-file", "-e", &format!("{commit}^{{commit}}")]).is_err() {
+        report_not_run(&format!("git does not have {commit:.7}"));
         return;
     }
+
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(&commit[..7]);
     let files = sources(&folder);
     assert!(files.len() >= 4, "{files:?}");

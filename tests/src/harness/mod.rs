@@ -57,6 +57,7 @@
 //! - `REDLOCK_REDIS_ADDRS`: `host:port,host:port,...` of running primaries. Tests of shared nodes use them, and tests
 //!   that would disturb their nodes do not run.
 //! - `REDLOCK_SKIPPED_FILE`: the file to which the names of tests that did not run are appended, one per line.
+//!   Without it, they are printed.
 
 #![allow(
     clippy::unwrap_used,

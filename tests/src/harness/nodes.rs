@@ -4,7 +4,7 @@
 
 use std::env;
 use std::fs::OpenOptions;
-use std::io::Write;
+use std::io::{Write, stderr};
 use std::panic::{Location, resume_unwind};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::thread;
@@ -46,7 +46,7 @@ pub fn own_servers(count: usize) -> Option<Vec<Server>> {
 }
 
 /// Whether the test may start its own servers. It must not if `REDLOCK_REDIS_ADDRS` names the servers to use. The test
-/// is then reported as not run: its name is printed, and appended to the file that `REDLOCK_SKIPPED_FILE` names.
+/// is then reported as not run: its name is appended to the file that `REDLOCK_SKIPPED_FILE` names, or else printed.
 ///
 /// ```no_run
 /// # use redlock_tests::harness::{Server, may_own_servers};
@@ -64,8 +64,7 @@ pub fn may_own_servers() -> bool {
         return true;
     }
     let name = test_name(thread::current().name(), Location::caller());
-    eprintln!("not run with REDLOCK_REDIS_ADDRS: {name}");
-    record_not_run(&name);
+    record_not_run(&format!("{name} (REDLOCK_REDIS_ADDRS is set)"));
     false
 }
 
@@ -87,22 +86,34 @@ pub fn report_not_run(reason: &str) {
         "{} ({reason})",
         test_name(thread::current().name(), Location::caller())
     );
-    eprintln!("not run: {entry}");
     record_not_run(&entry);
 }
 
+/// Each entry is one write, so that the lines of concurrent tests do not mix.
 fn record_not_run(entry: &str) {
-    if let Some(path) = env::var_os("REDLOCK_SKIPPED_FILE") {
-        // One write, so that the lines of concurrent tests do not mix.
-        let line = format!("{entry}\n");
-        let written = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(&path)
-            .and_then(|mut file| file.write_all(line.as_bytes()));
-        written.unwrap_or_else(|error| panic!("REDLOCK_SKIPPED_FILE {}: {error}", path.display()));
-    }
+    let Some(path) = env::var_os("REDLOCK_SKIPPED_FILE") else {
+        // The test runner captures `eprintln!`, and drops the output of a test that passes.
+        let line = format!("{NOT_RUN}{entry}\n");
+        stderr().write_all(line.as_bytes()).unwrap();
+        return;
+    };
+
+    let line = format!("{entry}\n");
+    let file = OpenOptions::new().create(true).append(true).open(&path);
+    let written = file.and_then(|mut file| file.write_all(line.as_bytes()));
+    written.unwrap_or_else(|error| panic!("REDLOCK_SKIPPED_FILE {}: {error}", path.display()));
 }
+
+/// Prints the reports in the captured output of a test that has run in a process of its own.
+pub(in crate::harness) fn forward_not_run(output: &str) {
+    output
+        .lines()
+        .filter_map(|line| line.strip_prefix(NOT_RUN))
+        .for_each(record_not_run);
+}
+
+/// The beginning of a printed report.
+const NOT_RUN: &str = "not run: ";
 
 /// `count` nodes that tests share: the first ones that `REDLOCK_REDIS_ADDRS` names, or, if it names too few, servers
 /// that run until the end of the test process.
@@ -163,6 +174,7 @@ fn test_name(thread: Option<&str>, caller: &Location<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
     use std::time::Duration;
 
     use redis::cmd;
@@ -195,6 +207,29 @@ mod tests {
         );
         assert!(test_name(Some("main"), here).ends_with(&format!("nodes.rs:{}", here.line())));
         assert_eq!(test_name(None, here), test_name(Some("main"), here));
+    }
+
+    /// Runs itself in a new process, as plain `cargo test` does: with captured output.
+    #[test]
+    fn test_that_is_not_run_is_printed_although_it_passes() {
+        const INNER: &str = "REDLOCK_TEST_NEW_PROCESS";
+        if env::var_os(INNER).is_some() {
+            report_not_run("a reason");
+            return;
+        }
+
+        let name = "harness::nodes::tests::test_that_is_not_run_is_printed_although_it_passes";
+        let output = Command::new(env::current_exe().unwrap())
+            .args(["--exact", name])
+            .env(INNER, "1")
+            .env_remove("REDLOCK_SKIPPED_FILE")
+            .env_remove("RUST_TEST_NOCAPTURE")
+            .output()
+            .unwrap();
+
+        assert!(output.status.success(), "{output:?}");
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(printed, format!("not run: {name} (a reason)\n"));
     }
 
     #[test]

@@ -38,11 +38,10 @@ impl TestEnvironment {
         command.env("TMPDIR", self.folder());
         // Several programs run at a time, so each has fewer threads than .cargo/config.toml gives to `cargo test`.
         command.env("RUST_TEST_THREADS", processors().to_string());
-        // Without a seed, proptest tries other cases in each run of the same commit.
-        let seed = ["PROPTEST_RNG_SEED", "REDLOCK_FIRST_SEED"]
-            .into_iter()
-            .find_map(env::var_os);
-        command.env("PROPTEST_RNG_SEED", seed.unwrap_or_else(|| "0".into()));
+        // This replaces the fixed seed of .cargo/config.toml, so that weekly runs try new cases.
+        if let Some(seed) = env::var_os("REDLOCK_FIRST_SEED") {
+            command.env("PROPTEST_RNG_SEED", seed);
+        }
         if let Some(program) = &self.program {
             command.env("REDLOCK_REDIS_SERVER", program);
         }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{env, fs, thread};
 
-use crate::harness::nodes::report_not_run;
+use crate::harness::nodes::{forward_not_run, report_not_run};
 use crate::harness::util::unique::unique;
 
 /// Answers for [`HOST`](Self::HOST) with 127.0.0.1.
@@ -80,6 +80,7 @@ impl Dns {
             output.status.success() && text.contains(" 1 passed"),
             "{text}"
         );
+        forward_not_run(&String::from_utf8_lossy(&output.stderr));
         println!(
             "{}",
             text.lines()

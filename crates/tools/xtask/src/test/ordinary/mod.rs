@@ -41,8 +41,7 @@ fn last_lines(not_run: &[String]) -> String {
     }
     let lines: String = not_run.iter().map(|name| format!("  {name}\n")).collect();
     format!(
-        "not run, or only in part, for the reason in brackets or because they would harm the servers of \
-         REDLOCK_REDIS_ADDRS:\n{lines}all others passed, {} not run\n",
+        "not run, or only in part:\n{lines}all others passed, {} not run\n",
         not_run.len()
     )
 }
