@@ -11,6 +11,7 @@ mod faults;
 mod foreign_keys;
 mod line;
 mod many_resources;
+mod progress;
 mod replicas;
 mod stale_writes;
 mod tickets;
@@ -21,6 +22,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use faults::{Fault, Nodes};
+use progress::Progress;
 use redlock_tests::harness::{HANG_LIMIT, Stopwatch, may_own_servers, wait_until};
 use redlock_tokio::{Config, Error, Manager};
 use witness::Witness;
@@ -107,7 +109,10 @@ async fn contend(
             let (witness, tried) = (Arc::clone(witness), Arc::clone(&tried));
             tokio::spawn(async move {
                 let mut connection = witness.connect().await;
+                let mut progress = Progress::start();
                 while !witness.has_seen(cycles) {
+                    progress.record(witness.done());
+
                     let asked = Stopwatch::start();
                     let acquired = lock.acquire_within(PATIENCE).await;
                     assert!(

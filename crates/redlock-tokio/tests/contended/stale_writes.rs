@@ -9,6 +9,8 @@ use std::time::Duration;
 use redlock_tests::harness::{Random, Server, may_own_servers};
 use redlock_tokio::{Config, Error, Lock, Manager};
 
+use crate::progress::Progress;
+
 const TTL: Duration = Duration::from_millis(30);
 const PATIENCE: Duration = Duration::from_secs(1);
 const RESOURCES: usize = 12;
@@ -84,7 +86,9 @@ fn fencing_tokens_are_unique_and_in_order_while_leases_expire() {
                 let (resources, done) = (Arc::clone(&resources), Arc::clone(&done));
                 tokio::spawn(async move {
                     let mut random = Random::new(SEED + number as u64);
+                    let mut progress = Progress::start();
                     while done.load(Ordering::Relaxed) < cycles {
+                        progress.record(done.load(Ordering::Relaxed));
                         if use_once(&lock, &resources[number / CLIENTS], &mut random).await {
                             done.fetch_add(1, Ordering::Relaxed);
                         }

@@ -5,23 +5,31 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use redis::AsyncCommands as _;
 use redis::aio::MultiplexedConnection;
 use redlock_tests::harness::{Server, Stopwatch};
 use redlock_tokio::Lease;
 
-/// Records the holder of each resource in this process. On a separate server it keeps two counters per resource: one of
-/// the holders inside, and one that each holder reads, increases and writes back, protected only by the lease.
+/// Records the holder of each resource in this process. A separate server numbers the entries and
+/// exits of the holders of each resource.
 pub(crate) struct Witness {
     server: Server,
     inside: Vec<Mutex<Option<Holder>>>,
-    done: AtomicUsize,
+    /// The holds whose lease was still valid after their exit.
+    holds: Mutex<Vec<Hold>>,
     /// How often another holder was inside and its lease valid.
     shared: AtomicUsize,
-    /// How often the server counted more than one holder inside.
-    seen_inside: AtomicUsize,
-    /// How often a holder was still inside when its lease had ended or was about to end. The server may count two
-    /// holders then, and that is no fault of the lease.
+    /// How often a lease ended while its holder was inside. The next holder may enter then, so only
+    /// that one hold is left out.
     overran: AtomicUsize,
+}
+
+/// The numbers that the server gave to the entry and the exit of a holder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Hold {
+    resource: usize,
+    entry: u64,
+    exit: u64,
 }
 
 /// A holder of a lease.
@@ -36,9 +44,8 @@ impl Witness {
         Self {
             server: Server::start(),
             inside: (0..resources).map(|_| Mutex::new(None)).collect(),
-            done: AtomicUsize::new(0),
+            holds: Mutex::default(),
             shared: AtomicUsize::new(0),
-            seen_inside: AtomicUsize::new(0),
             overran: AtomicUsize::new(0),
         }
     }
@@ -55,7 +62,7 @@ impl Witness {
     }
 
     pub(crate) fn done(&self) -> usize {
-        self.done.load(Ordering::Relaxed)
+        self.holds.lock().unwrap().len()
     }
 
     /// Whether there were enough leases. On a busy machine, up to ten times as many are needed.
@@ -72,7 +79,6 @@ impl Witness {
         resource: usize,
         lease: &Lease,
     ) {
-        let (inside, counter) = (format!("inside-{resource}"), format!("counter-{resource}"));
         let count = |what: &AtomicUsize| what.fetch_add(1, Ordering::Relaxed);
         // Starts the stopwatch first, so that the validity is not overestimated.
         let holder = Holder {
@@ -83,43 +89,27 @@ impl Witness {
         if before.is_some_and(|other| other.since.elapsed() < other.valid_for) && lease.is_valid() {
             count(&self.shared);
         }
-        let (there, number): (usize, Option<usize>) = redis::pipe()
-            .cmd("INCR")
-            .arg(&inside)
-            .cmd("GET")
-            .arg(&counter)
-            .query_async(server)
-            .await
-            .unwrap();
-        if there != 1 && lease.is_valid() {
-            count(&self.seen_inside);
-        }
+
+        let counter = format!("counter-{resource}");
+        let entry = server.incr(&counter, 1).await.unwrap();
         tokio::task::yield_now().await;
-        // The write must arrive while the lease is valid.
-        let in_time = lease.valid_for() > Duration::from_millis(500);
-        let mut leave = redis::pipe();
-        if in_time {
-            leave
-                .cmd("SET")
-                .arg(&counter)
-                .arg(number.unwrap_or(0) + 1)
-                .ignore();
-        }
-        leave.cmd("DECR").arg(&inside).ignore();
-        leave.exec_async(server).await.unwrap();
-        if !lease.is_valid() || !in_time {
+        let exit = server.incr(&counter, 1).await.unwrap();
+        if lease.is_valid() {
+            self.holds.lock().unwrap().push(Hold {
+                resource,
+                entry,
+                exit,
+            });
+        } else {
             count(&self.overran);
         }
+
         let mut holder = self.inside[resource].lock().unwrap();
         if lease.is_valid() && holder.is_none() {
             // Another holder has entered and left meanwhile.
             count(&self.shared);
         }
         *holder = None;
-        drop(holder);
-        if in_time {
-            count(&self.done);
-        }
     }
 
     /// Checks that there were never two holders.
@@ -129,19 +119,18 @@ impl Witness {
             0,
             "two holders at once"
         );
-        let counted: usize = (0..self.inside.len())
-            .filter_map(|resource| self.server.get(&format!("counter-{resource}")))
-            .map(|counter| counter.parse::<usize>().unwrap())
-            .sum();
-        let overran = self.overran.load(Ordering::Relaxed);
-        if overran == 0 {
-            assert_eq!(
-                self.seen_inside.load(Ordering::Relaxed),
-                0,
-                "the server saw two holders at once"
+
+        let mut holds = self.holds.lock().unwrap().clone();
+        holds.sort_unstable();
+        for (earlier, later) in holds.iter().zip(holds.iter().skip(1)) {
+            let overlap = earlier.resource == later.resource && later.entry < earlier.exit;
+            assert!(
+                !overlap,
+                "the server saw two holders: {earlier:?}, {later:?}"
             );
-            assert_eq!(counted, self.done(), "an increment was lost");
         }
+
+        let overran = self.overran.load(Ordering::Relaxed);
         assert!(
             overran * 1_000 < self.done(),
             "{overran} holders were too slow to tell anything"
@@ -153,7 +142,6 @@ impl fmt::Debug for Witness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Witness")
             .field("shared", &self.shared)
-            .field("seen_inside", &self.seen_inside)
             .field("overran", &self.overran)
             .finish_non_exhaustive()
     }
