@@ -8,3 +8,4 @@ pub(crate) mod random;
 pub(crate) mod report;
 pub(crate) mod unique;
 pub(crate) mod warnings;
+mod watchdog;

@@ -8,14 +8,17 @@ use std::cell::OnceCell;
 use std::sync::RwLock;
 use std::thread;
 
-/// Waits until the test of this thread may run. Its turn ends with the thread.
+use super::watchdog::Watchdog;
+
+/// Waits until the test of this thread may run. Its turn ends with the thread, and has a
+/// [time limit](Watchdog).
 pub(crate) fn wait_for_turn() {
     static MACHINE: RwLock<()> = RwLock::new(());
     lock_for_test(&MACHINE);
 }
 
 fn lock_for_test(machine: &'static RwLock<()>) {
-    thread_local!(static GUARD: OnceCell<Box<dyn Any>> = const { OnceCell::new() });
+    thread_local!(static GUARD: OnceCell<(Box<dyn Any>, Watchdog)> = const { OnceCell::new() });
 
     // If a thread that a test has started waited behind a quiet test, which waits for that test, none of them would end.
     let thread = thread::current();
@@ -25,11 +28,12 @@ fn lock_for_test(machine: &'static RwLock<()>) {
     // The error of a poisoned lock contains the guard too.
     GUARD.with(|guard| {
         guard.get_or_init(|| {
-            if is_quiet(test) {
+            let turn: Box<dyn Any> = if is_quiet(test) {
                 Box::new(machine.write())
             } else {
                 Box::new(machine.read())
-            }
+            };
+            (turn, Watchdog::start(test))
         });
     });
 }

@@ -349,8 +349,13 @@ mod tests {
                 .flat_map(Selection::names)
                 .any(|name| text.contains(name))
         };
-        // The drills and the tests of an upgrade are not selected by name, and the helpers of the suite have no tests.
-        let exempt = ["/drills/", "tests/released/tests/", "suite/support.rs"];
+        // The drills and the tests of an upgrade are not selected by name, and the helpers have no long form.
+        let exempt = [
+            "/drills/",
+            "tests/released/tests/",
+            "suite/support.rs",
+            "util/watchdog.rs",
+        ];
         let is_checked = |file: &&String| !exempt.iter().any(|part| file.contains(part));
         for mark in ["\"REDLOCK_LONG\"", "run_seeds(", "seeds::size", "..rounds("] {
             for file in files_with(mark).iter().filter(is_checked) {
