@@ -118,6 +118,22 @@ pub fn locker(password: &str, further: &[&str]) -> String {
         + "\n"
 }
 
+/// Returns the documented commands of a user that has queues and no locks, such as `+eval`.
+///
+/// # Panics
+/// If they are not documented.
+pub fn queue_permissions() -> Vec<String> {
+    const ONLY_FOR_LOCKS: &str = "+pexpire +exists +psetex";
+    assert!(operations().contains(&format!("can do without `{ONLY_FOR_LOCKS}`")));
+
+    locker("", &["+time"])
+        .split_whitespace()
+        .filter(|rule| rule.starts_with('+'))
+        .filter(|rule| !ONLY_FOR_LOCKS.split(' ').any(|other| other == *rule))
+        .map(str::to_owned)
+        .collect()
+}
+
 fn is_same_output(printed: &str, output: &str) -> bool {
     const SAMPLES: [&str; 5] = ["3f2a9c1b", "4711", "web-3", "127.0.0.1:6379", "2s:"];
     let is_sample = |word: &str| SAMPLES.iter().any(|sample| word.starts_with(sample));

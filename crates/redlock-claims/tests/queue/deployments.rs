@@ -1,10 +1,12 @@
 //! Queues on a cluster, with few rights, and with replicas.
 
+use std::collections::BTreeSet;
+
 use redis::cluster::ClusterClientBuilder;
 use redis::cmd;
 use redlock_claims::{Added, Claims};
 use redlock_tests::harness::{Cluster, HANG_LIMIT, Server, may_own_servers, wait_until};
-use redlock_tests::manual::{locker, operations};
+use redlock_tests::manual::{operations, queue_permissions};
 use redlock_tokio::{AioConnection, Config, IntoNode, Manager, Node, Tokio};
 
 use crate::support::{Queue, ms, next};
@@ -77,14 +79,9 @@ async fn documented_rights_are_enough() {
     if !may_own_servers() {
         return;
     }
-    assert!(include_str!("../../README.md").contains(&format!("\n~lock:* {RIGHTS}\n")));
-    let locker = locker("secret", &["+time"]);
-    assert!(
-        RIGHTS
-            .split(' ')
-            .all(|right| locker.split_whitespace().any(|rule| rule == right)),
-        "{locker}"
-    );
+    let documented = BTreeSet::from_iter(queue_permissions());
+    assert_eq!(documented, RIGHTS.split(' ').map(str::to_owned).collect());
+
     for (name, keys) in [
         ("thumbnails", "~{thumbnails}:*"),
         ("lock:{thumbnails}", "~lock:*"),

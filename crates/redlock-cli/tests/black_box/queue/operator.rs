@@ -1,6 +1,7 @@
 //! What an operator does with a queue, on each kind of deployment.
 
 use redlock_tests::harness::{Cluster, SentinelDeployment, Server, may_own_servers, unique};
+use redlock_tests::manual::queue_permissions;
 use serde_json::json;
 
 use super::{fail, objects, worker};
@@ -51,14 +52,9 @@ async fn on_one_redis_with_the_rights_of_a_worker() {
         return;
     }
     let server = Server::builder().direct().start();
-    let readme = include_str!("../../../../redlock-claims/README.md");
-    let rights = readme
-        .lines()
-        .find_map(|line| line.strip_prefix("~lock:* "))
-        .unwrap();
     let mut user = redis::cmd("ACL");
     user.arg(&["SETUSER", "shop", "on", ">sesame", "~shop:*"])
-        .arg(Vec::from_iter(rights.split(' ')));
+        .arg(queue_permissions());
     user.exec(&mut server.connection()).unwrap();
     let url = format!("redis://shop:sesame@{}", server.address());
     use_all_options(&url, "shop:{jobs}").await;
