@@ -148,16 +148,19 @@ impl EtcdNode {
         Ok(endpoint)
     }
 
-    /// The addresses of the members.
+    /// Returns the addresses of the members, separated by commas.
     fn name(&self) -> String {
-        let addresses = self
-            .members
-            .iter()
-            .map(|member| match member.split_once("://") {
-                Some((_, address)) => address,
-                None => member,
-            });
+        let addresses = self.members.iter().map(|member| address(member));
         addresses.collect::<Vec<_>>().join(",")
+    }
+}
+
+/// Returns the URL of a member without its scheme, user and password.
+fn address(member: &str) -> &str {
+    let prefix_and_address = member.rsplit_once('@').or_else(|| member.split_once("://"));
+    match prefix_and_address {
+        Some((_, address)) => address,
+        None => member,
     }
 }
 
@@ -196,6 +199,22 @@ mod tests {
             .map(|node| node.name().to_string())
             .unwrap_err()
             .to_string()
+    }
+
+    #[test]
+    fn debug_shows_no_password_of_a_url() {
+        let node = EtcdNode::new([
+            "http://locker:se@cret@a:2379",
+            "locker:secret@b:2379",
+            "c:2379",
+        ]);
+
+        let text = format!("{node:?}");
+
+        assert!(
+            text.contains(r#"members: "a:2379,b:2379,c:2379""#),
+            "{text}"
+        );
     }
 
     #[test]
