@@ -95,11 +95,25 @@ fn cluster_failovers(rounds: usize, fail: fn(&Server), recover: fn(&Server)) -> 
                 });
                 recover(old);
                 cluster.wait_for_replica(old);
+                wait_until_replica_gets_writes(new, old);
             });
         });
         (old, new) = (new, old);
         load.verdict(|| keys_of(cluster.servers()))
     })
+}
+
+/// Waits until the replica has all that the primary has written so far.
+///
+/// After a full resync, a replica reports its link as up, but may get no writes until its next
+/// `REPLCONF ACK`. That takes up to a second, in which no client could get a confirmation.
+fn wait_until_replica_gets_writes(primary: &Server, replica: &Server) {
+    let offset = |server: &Server, field| server.info(field).unwrap().parse::<u64>().unwrap();
+    let written = offset(primary, "master_repl_offset");
+
+    wait_until("the replica gets writes", HANG_LIMIT, || {
+        offset(replica, "slave_repl_offset") >= written
+    });
 }
 
 /// Plays so many failovers, on three deployments side by side.
