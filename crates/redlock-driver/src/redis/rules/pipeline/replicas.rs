@@ -103,3 +103,7 @@ fn is_refusal(request: &Request, reply: &Reply) -> bool {
         _ => (request.description.is_taken)(reply),
     }
 }
+
+#[cfg(test)]
+#[path = "replicas_tests.rs"]
+mod tests;
