@@ -243,4 +243,17 @@ mod tests {
         assert!(!all.leaves_out(GRANT, &"new:1".into()));
         assert!(!all.leaves_out_any());
     }
+
+    #[test]
+    fn unseen_replica_is_told_from_those_beside_it() {
+        let all = Candidates::new(vec![
+            candidate("a:1", LeftOut::No),
+            candidate("b:1", LeftOut::UntilSeen),
+        ]);
+        assert!(all.leaves_out_any());
+
+        for (address, is_unseen) in [("a:1", false), ("b:1", true), ("new:1", false)] {
+            assert_eq!(all.is_unseen(&address.into()), is_unseen, "{address}");
+        }
+    }
 }

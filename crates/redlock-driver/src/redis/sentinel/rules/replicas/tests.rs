@@ -176,6 +176,7 @@ fn replica_is_left_out_if_the_other_sentinels_cannot_elect_a_leader() {
         ("a cut-off zone of two", 5, 1, "silent silent", Always),
         ("one below its quorum", 1, 0, "silent", Never),
         ("one that has started in a zone", 1, 0, "unreached", Always),
+        ("one that does not list it", 1, 0, "unlisted", Never),
         ("one of two, after a restart", 2, 0, "unreached", Never),
         ("one of two hosts", 2, 0, "silent", Never),
         ("half, with a stale entry", 4, 1, "silent silent", Never),
@@ -209,6 +210,8 @@ fn result_is_as_old_as_the_oldest_report_that_it_needs() {
         (3, "silent silent silent", 2_050),
         (3, "silent ok silent", 1_050),
         (5, "silent silent", 2_050),
+        (1, "unreached silent", 2_050),
+        (1, "unreached unreached", 1_050),
     ] {
         let mut deployment = Deployment::new();
         deployment.sentinels = sentinels;
@@ -254,6 +257,22 @@ fn replica_stays_out_until_the_primary_sees_it_again() {
 
     deployment.rule.on_online("r:1");
     assert_eq!(deployment.judge(""), Always);
+}
+
+#[test]
+fn replica_with_two_names_is_seen_again_under_either() {
+    for name in ["r:1", "alias:1"] {
+        let mut deployment = Deployment::new();
+        deployment.outdated.push(ListedReplica {
+            name: "alias:1".into(),
+            ..in_sync("r:1")
+        });
+        deployment.update("silent silent");
+        assert_eq!(deployment.judge(""), Never);
+
+        deployment.rule.on_online(name);
+        assert_eq!(deployment.judge(""), Always, "{name}");
+    }
 }
 
 #[test]
