@@ -6,7 +6,7 @@ use redlock_core::{Cause, CauseKind, Fault, Problem, ServerError};
 
 use super::*;
 use crate::redis::codec::{Capabilities, NOT_EXECUTED};
-use crate::redis::rules::pipeline::{Mode, PipelineOptions};
+use crate::redis::rules::pipeline::{Mode, PipelineOptions, Repeat};
 use crate::redis::sentinel::rules::Fallback;
 use crate::redis::sentinel::rules::replicas::{
     Contact, Electorate, Link, ListedReplica, ReplicaRule, Reports, SentinelList,
@@ -29,32 +29,7 @@ const fn batch(generation: u64, number: u64) -> BatchId {
 /// Makes the view of two of three sentinels, which were asked at this time. They list the replica
 /// `a:1`, which is in sync, and `b:1` with this link. Their reports cover the next 50 ms.
 fn view_with(asked_at: u64, link: Link) -> View {
-    let replica = |name: &str, link| ListedReplica {
-        name: name.into(),
-        run_id: Some(name.into()),
-        has_priority_0: false,
-        contact: Contact::Replies,
-        link,
-    };
-    let list = SentinelList {
-        asked_at: at(asked_at),
-        replicas: &[replica("a:1", Link::Unknown), replica("b:1", link)],
-        heard_peers: 1,
-    };
-    let candidates = ReplicaRule::default().update(&Reports {
-        primary: "primary:1".into(),
-        is_reconfiguring: false,
-        current: vec![list; 2],
-        all: vec![list; 2],
-        has_each_list: true,
-        electorate: Electorate {
-            longest_list: 3,
-            shortest_list: 3,
-            present: 3,
-            min_quorum: 2,
-            max_quorum: 2,
-        },
-    });
+    let candidates = update(&mut ReplicaRule::default(), 2, asked_at, link);
 
     let until = Some(at(asked_at + 50));
     View {
@@ -68,6 +43,36 @@ fn view_with(asked_at: u64, link: Link) -> View {
         reply_time: Duration::from_millis(30),
         ..View::default()
     }
+}
+
+/// Passes the lists of [`view_with`] to the rule. Only `replying` of the two sentinels reply.
+fn update(rule: &mut ReplicaRule, replying: usize, asked_at: u64, link: Link) -> Candidates {
+    let replica = |name: &str, link| ListedReplica {
+        name: name.into(),
+        run_id: Some(name.into()),
+        has_priority_0: false,
+        contact: Contact::Replies,
+        link,
+    };
+    let list = SentinelList {
+        asked_at: at(asked_at),
+        replicas: &[replica("a:1", Link::Unknown), replica("b:1", link)],
+        heard_peers: 1,
+    };
+    rule.update(&Reports {
+        primary: "primary:1".into(),
+        is_reconfiguring: false,
+        current: vec![list; replying],
+        all: vec![list; 2],
+        has_each_list: true,
+        electorate: Electorate {
+            longest_list: 3,
+            shortest_list: 3,
+            present: 3,
+            min_quorum: 2,
+            max_quorum: 2,
+        },
+    })
 }
 
 /// Makes a view that lacks one sentinel. The reports of the others cover replies until this time.
@@ -130,6 +135,18 @@ fn connection(generation: u64) -> Pipeline<()> {
 fn awaited(evidence: &Evidence<()>, now: u64, view: &View, scope: CheckScope) -> Option<usize> {
     let check = evidence.next_check(at(now), view, scope, &connection(2), iter::empty())?;
     Some(check.replicas)
+}
+
+/// Returns whether evidence was missing in the second before this time.
+fn was_missing(evidence: &Evidence<()>, now: u64) -> bool {
+    evidence.was_missing(at(now), Duration::from_secs(1), None)
+}
+
+/// Returns the reply to a release that the node repeats without a caller.
+fn repeated_release() -> Answer<()> {
+    let mut entry = Entry::new(RequestId(1), delete(1, 50), None);
+    entry.repeat = Some(Repeat::until(at(9_000)));
+    entry.answer(Ok(Reply::Int(1)))
 }
 
 #[test]
@@ -353,7 +370,8 @@ fn failed_check_is_repeated_at_the_review_for_the_replicas_that_are_online() {
 
 #[test]
 fn review_after_a_failed_check_comes_before_the_deadline() {
-    let mut evidence = holding(set(1, 200));
+    let mut evidence = holding(grant());
+    evidence.hold(NOW, BATCH, yes(set(2, 200)));
     evidence.on_checked(NOW, &partial(100), BATCH, confirmed_by("a:1"));
     evidence.take_counted(NOW, &partial(100));
 
@@ -416,5 +434,254 @@ fn expired_reply_names_the_missing_evidence_and_a_release_is_repeated() {
         let names = "no report from sentinel s:3, and no confirmation from replica b:1;";
         assert_eq!(cause.problem(), Problem::Unconfirmed);
         assert!(cause.to_string().contains(names), "{cause}");
+    }
+}
+
+#[test]
+fn expired_reply_names_only_sentinels_whose_reports_do_not_cover_it() {
+    let unnamed = View {
+        sentinels: Vec::new(),
+        ..partial(100)
+    };
+    for (view, names) in [
+        (partial(101), "from sentinel s:3,"),
+        (partial(99), "from sentinels s:1, s:2, s:3,"),
+        (unnamed, "from a sentinel,"),
+    ] {
+        let held = HeldReply::new(NOW, BATCH, yes(grant()));
+        let fault = held.expire(&view).answer.reply().clone().unwrap_err();
+        assert!(fault.cause().to_string().contains(names), "{fault:?}");
+    }
+}
+
+#[test]
+fn release_that_has_removed_no_key_is_not_repeated() {
+    let answer = Entry::new(RequestId(1), delete(1, 1_000), Some(())).answer(Ok(Reply::Int(0)));
+    let expired = HeldReply::new(NOW, BATCH, answer).expire(&partial(100));
+    assert!(expired.repetition.is_none());
+}
+
+#[test]
+fn repeated_release_is_held_for_a_second_even_after_its_deadline() {
+    let view = partial(100);
+    for (now, expected) in [(1_059, 0), (1_060, 1)] {
+        let mut evidence = Evidence::new();
+        evidence.hold(NOW, BATCH, repeated_release());
+        evidence.take_counted(NOW, &view);
+
+        let review = evidence.review(at(now), &view, None).unwrap();
+        assert_eq!(review.expired.len(), expected, "{now}");
+    }
+}
+
+#[test]
+fn reply_does_not_expire_while_it_waits_for_reports_alone() {
+    let forbidden = View {
+        fallback: Fallback::Forbidden,
+        ..partial(99)
+    };
+    let distant = View {
+        reply_time: Duration::from_secs(2),
+        ..complete(99)
+    };
+    for (view, is_sentinel_late) in [(forbidden, true), (distant, false)] {
+        let mut evidence = holding(grant());
+        evidence.take_counted(NOW, &partial(99));
+
+        let review = evidence.review(at(990), &view, None).unwrap();
+        assert_eq!(review.is_sentinel_late, is_sentinel_late);
+        assert!(review.expired.is_empty());
+    }
+}
+
+#[test]
+fn review_is_due_when_a_sentinel_becomes_late_and_every_20_ms_from_then_on() {
+    let view = complete(99);
+    let mut evidence = holding(grant());
+    evidence.take_counted(NOW, &view);
+
+    for due in [130, 150, 170] {
+        assert_eq!(evidence.next_review(), Some(at(due)));
+        assert!(evidence.review(at(due - 1), &view, Some(2)).is_none());
+        assert!(evidence.review(at(due), &view, Some(2)).is_some());
+        evidence.take_counted(at(due), &view);
+    }
+}
+
+#[test]
+fn planned_review_is_brought_forward_but_never_postponed() {
+    let mut evidence = holding(grant());
+    for (now, view, due) in [
+        (100, complete(99), 130),
+        (105, partial(99), 125),
+        (110, partial(99), 125),
+    ] {
+        evidence.take_counted(at(now), &view);
+        assert_eq!(evidence.next_review(), Some(at(due)), "{now}");
+    }
+}
+
+#[test]
+fn check_is_repeated_at_once_only_after_a_first_failure_with_a_left_out_replica() {
+    let view = view_with(100, Link::DownTooLong);
+    for (checks, is_at_once) in [
+        (&["b:1"][..], true),
+        (&[BOTH], false),
+        (&[""], false),
+        (&["", "b:1"], false),
+    ] {
+        let mut evidence = holding(grant());
+        for names in checks {
+            evidence.on_checked(NOW, &view, BATCH, confirmed_by(names));
+        }
+        assert_eq!(evidence.next_review().is_some(), is_at_once, "{checks:?}");
+    }
+}
+
+#[test]
+fn check_reports_an_unseen_replica_that_is_online() {
+    let rule = &mut ReplicaRule::default();
+    update(rule, 2, 50, Link::DownTooLong);
+    let view = View {
+        fallback: Fallback::Replicas(update(rule, 0, 50, Link::DownTooLong)),
+        ..partial(100)
+    };
+    let behind = Checked {
+        behind: vec!["b:1".into()],
+        ..confirmed_by("a:1")
+    };
+
+    for (checked, seen_again) in [
+        (confirmed_by(BOTH), "b:1"),
+        (behind, "b:1"),
+        (confirmed_by("a:1"), ""),
+    ] {
+        let findings = holding(grant()).on_checked(NOW, &view, BATCH, checked);
+        assert_eq!(findings.seen_again.join(" "), seen_again);
+    }
+}
+
+#[test]
+fn evidence_counts_as_missing_for_a_span_after_the_last_failed_check() {
+    let view = partial(100);
+    let evidence = &mut holding(grant());
+    evidence.on_checked(NOW, &view, BATCH, confirmed_by(BOTH));
+    assert!(!was_missing(evidence, 100));
+
+    for now in [200, 400, 300] {
+        evidence.on_checked(at(now), &view, BATCH, confirmed_by("a:1"));
+    }
+    assert!(was_missing(evidence, 1_400));
+    assert!(!was_missing(evidence, 1_401));
+}
+
+#[test]
+fn evidence_counts_as_missing_once_a_reply_has_expired() {
+    let view = partial(100);
+    let evidence = &mut holding(grant());
+
+    for (now, expected) in [(500, false), (960, true)] {
+        evidence.take_counted(NOW, &view);
+        evidence.review(at(now), &view, None).unwrap();
+        assert_eq!(was_missing(evidence, now), expected, "{now}");
+    }
+}
+
+#[test]
+fn evidence_counts_as_missing_while_a_check_takes_over_half_of_the_span() {
+    let evidence = holding(grant());
+    for (now, expected) in [(599, false), (600, false), (601, true)] {
+        let was_missing = evidence.was_missing(at(now), Duration::from_secs(1), Some(NOW));
+        assert_eq!(was_missing, expected, "{now}");
+    }
+}
+
+#[test]
+fn cancelled_call_takes_out_only_its_own_reply() {
+    let mut evidence = Evidence::new();
+    evidence.hold(NOW, batch(1, 1), repeated_release());
+    evidence.hold(NOW, batch(2, 1), yes(grant()));
+
+    assert!(evidence.remove(RequestId(2)).is_none());
+    assert_eq!(evidence.remove(RequestId(1)).unwrap().generation(), 2);
+    assert!(evidence.remove(RequestId(1)).is_none());
+    assert!(!evidence.is_empty());
+}
+
+#[test]
+fn connection_is_needed_while_one_of_its_replies_is_held() {
+    let mut evidence = holding(grant());
+    evidence.hold(NOW, batch(3, 1), yes(grant()));
+
+    for generation in 1..=3 {
+        assert_eq!(evidence.holds_from(generation), generation >= 2);
+    }
+}
+
+#[test]
+fn replies_and_checks_of_a_former_primary_do_not_affect_the_next() {
+    let evidence = &mut holding(grant());
+    evidence.on_checked(NOW, &partial(99), BATCH, confirmed_by("a:1"));
+    evidence.take_counted(NOW, &partial(99));
+
+    assert_eq!(evidence.take_all().len(), 1);
+    assert!(evidence.is_empty());
+    assert_eq!(evidence.next_review(), None);
+    assert!(!was_missing(evidence, 100));
+
+    evidence.hold(at(500), BATCH, yes(grant()));
+    assert_eq!(awaited(evidence, 529, &complete(99), CheckScope::All), None);
+    assert_eq!(
+        awaited(evidence, 530, &complete(99), CheckScope::All),
+        Some(2)
+    );
+}
+
+#[test]
+fn sentinel_is_late_only_for_replies_that_its_report_does_not_cover() {
+    for (covered_until, due) in [(50, Some(130)), (150, Some(180)), (200, None), (250, None)] {
+        let view = complete(covered_until);
+        let mut coverage = ReportCoverage::default();
+        coverage.on_reply(at(100));
+        coverage.on_reply(at(200));
+
+        coverage.on_view(&view);
+        assert_eq!(coverage.reports_due(&view), due.map(at), "{covered_until}");
+    }
+}
+
+#[test]
+fn latest_connection_that_has_refused_wait_counts_in_any_order() {
+    let view = partial(100);
+    for generations in [[1, 2], [2, 1]] {
+        let mut coverage = ReportCoverage::default();
+        for generation in generations {
+            coverage.on_wait(generation, refused().refusal);
+        }
+
+        assert!(!coverage.may_ask_replicas(&view, 2), "{generations:?}");
+        assert!(coverage.may_ask_replicas(&view, 3), "{generations:?}");
+    }
+}
+
+#[test]
+fn wait_is_long_enough_for_a_distant_replica_and_ends_before_its_call() {
+    for (situation, reply_timeout, deadline, expected) in [
+        ("a short call", 50, 150, 20),
+        ("the reply needs 130 ms of the timeout", 400, 9_000, 270),
+        ("the reply needs 130 ms before the deadline", 600, 500, 270),
+        ("a distant replica needs no more", 600, 9_000, 350),
+        ("a third of a long timeout", 1_500, 9_000, 500),
+        ("a second at most", 6_000, 9_000, 1_000),
+    ] {
+        let mut entry = Entry::new(RequestId(1), set(1, deadline), Some(()));
+        entry.reply_timeout = Duration::from_millis(reply_timeout);
+
+        let timeout = wait_timeout(NOW, Duration::from_millis(30), iter::once(&entry));
+        assert_eq!(
+            timeout,
+            Some(Duration::from_millis(expected)),
+            "{situation}"
+        );
     }
 }
