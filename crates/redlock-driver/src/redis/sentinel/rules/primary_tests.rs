@@ -1,7 +1,7 @@
 use redlock_core::{CauseKind, Problem};
 
 use super::super::replicas::{Contact, Link, ListedReplica, Write, WriteKind};
-use super::super::{Listing, Peer};
+use super::super::{Listing, Peer, PeerQuery};
 use super::*;
 
 const OLD: u16 = 1;
@@ -627,4 +627,371 @@ fn sentinel_that_is_back_is_asked_for_the_replies_that_wait() {
     machine.on_opened(0, at(100), Duration::ZERO);
     machine.on_report(at(210), 0, at(100), ALONE.reply());
     assert_eq!(machine.next_query(0, true), Some(at(210)));
+}
+
+#[test]
+fn sentinel_that_is_back_is_asked_at_once_while_a_later_reply_is_expected() {
+    let mut machine = reaching_only(ALONE);
+    fail(&mut machine, 0);
+    machine.cover(at(110), at(400));
+    machine.cover(at(120), at(120));
+
+    // The replies that were read since its query must not wait for the one that is expected last.
+    machine.on_opened(0, at(100), Duration::ZERO);
+    machine.on_report(at(210), 0, at(100), ALONE.reply());
+    assert_eq!(machine.next_query(0, true), Some(at(210)));
+}
+
+#[test]
+fn first_verdict_waits_for_a_quorum_of_at_least_two_while_a_sentinel_is_pending() {
+    for (addresses, quorum, needed) in [(4, 1, 2), (4, 2, 2), (4, 3, 3), (1, 2, 1)] {
+        let mut machine = with_url(&["a:1", "b:1", "c:1", "d:1"][..addresses]);
+        for key in 0..needed {
+            assert_eq!(
+                decide(&mut machine, 0),
+                Verdict::Undecided,
+                "{quorum}, {key}"
+            );
+
+            let report = SentinelReport {
+                quorum,
+                ..report((5, OLD, FailoverStage::None))
+            };
+            machine.on_report(at(0), key, at(0), without_listing(report));
+        }
+        assert_eq!(decide(&mut machine, 0), uses(OLD), "{addresses}, {quorum}");
+    }
+}
+
+#[test]
+fn failover_and_back_is_noticed_after_the_sentinels_were_set_up_again() {
+    let mut machine = agreed();
+    for key in 0..3 {
+        tell(&mut machine, 10, key, (0, OLD, FailoverStage::None));
+    }
+    assert_eq!(machine.update_view(at(10)).term, 0);
+
+    tell(&mut machine, 20, 0, (2, OLD, FailoverStage::None));
+    assert_eq!(machine.update_view(at(20)).term, 1);
+}
+
+#[test]
+fn replicas_are_being_reconfigured_if_one_sentinel_says_so_of_the_primary_in_use() {
+    let mut machine = with_url(&["a:1", "b:1", "c:1"]);
+    tell(&mut machine, 0, 0, (6, NEW, FailoverStage::Promoted));
+    assert!(!machine.update_view(at(0)).is_reconfiguring);
+
+    tell(&mut machine, 0, 1, (6, NEW, FailoverStage::None));
+    assert!(machine.update_view(at(0)).is_reconfiguring);
+}
+
+#[test]
+fn stale_entry_in_one_list_is_warned_of_unless_another_sentinel_hears_enough_peers() {
+    for (heard, warns) in [("a", true), ("ac", false)] {
+        let first = Knows {
+            heard: "b",
+            down: "c",
+            ..ALONE
+        };
+        let second = Knows {
+            id: 'b',
+            heard,
+            ..ALONE
+        };
+
+        let mut machine = with_url(&["a:1", "b:1"]);
+        first.tell(&mut machine, 0);
+        second.tell(&mut machine, 1);
+        assert_eq!(machine.stale_entries_warning().is_some(), warns, "{heard}");
+    }
+}
+
+#[test]
+fn only_more_than_half_of_all_sentinels_are_a_majority_against_a_primary() {
+    for (sentinels, against, is_majority) in
+        [(3, 1, false), (3, 2, true), (4, 2, false), (5, 3, true)]
+    {
+        let mut machine = with_url(&["a:1", "b:1", "c:1"]);
+        for key in 0..against {
+            let report = SentinelReport {
+                sentinels,
+                ..report((5, NEW, FailoverStage::None))
+            };
+            machine.on_report(at(0), key, at(0), without_listing(report));
+        }
+
+        let other = machine.majority_against(&primary(OLD));
+        assert_eq!(other.is_some(), is_majority, "{against} of {sentinels}");
+    }
+}
+
+#[test]
+fn outage_of_the_primary_and_all_sentinels_is_no_failover() {
+    let mut machine = agreed();
+    machine.on_dialled(at(10), &primary(OLD), false);
+    for key in 0..3 {
+        fail(&mut machine, key);
+    }
+    assert_eq!(decide(&mut machine, 10), Verdict::NoSentinel);
+}
+
+#[test]
+fn sentinel_that_has_never_known_the_primary_does_not_lead_back() {
+    let mut machine = with_url(&["a:1", "b:1", "c:1"]);
+    tell(&mut machine, 0, 0, (5, OLD, FailoverStage::None));
+    tell(&mut machine, 0, 1, (6, NEW, FailoverStage::None));
+    fail(&mut machine, 1);
+
+    machine.on_failure(2, Problem::UnknownService.cause());
+    assert_eq!(decide(&mut machine, 0), uses(NEW));
+}
+
+#[test]
+fn next_timeout_is_the_earliest_that_has_yet_to_come() {
+    let mut machine = agreed();
+    machine.on_dialled(at(10), &primary(OLD), false);
+
+    for (now, next) in [(10, Some(100)), (100, Some(5_010)), (5_010, None)] {
+        assert_eq!(machine.next_timeout(at(now)), next.map(at), "{now}");
+    }
+}
+
+#[test]
+fn unseen_replica_must_confirm_again_once_the_primary_has_it_online() {
+    let mut reply = Knows {
+        heard: "bc",
+        silent_replicas: "rs",
+        ..ALONE
+    }
+    .reply();
+    if let Some(Ok(replicas)) = &mut reply.report.replicas {
+        replicas[1].contact = Contact::Replies;
+    }
+
+    let mut machine = with_url(&["a:1"]);
+    machine.on_report(at(0), 0, at(0), reply);
+    fail(&mut machine, 1);
+    fail(&mut machine, 2);
+    assert_eq!(needed_replicas(&mut machine), 1);
+
+    fail(&mut machine, 0);
+    assert_eq!(needed_replicas(&mut machine), 1);
+
+    machine.on_replica_online("r:1");
+    assert_eq!(needed_replicas(&mut machine), 2);
+}
+
+#[test]
+fn view_has_the_longest_time_since_the_promotion_of_the_primary_in_use() {
+    let mut machine = agreed();
+    for (key, epoch, port, seconds) in [(0, 5, OLD, 1), (1, 5, OLD, 3), (2, 4, NEW, 9)] {
+        let report = SentinelReport {
+            promoted_for: Some(Duration::from_secs(seconds)),
+            ..report((epoch, port, FailoverStage::None))
+        };
+        machine.on_report(at(100), key, at(100), without_listing(report));
+    }
+
+    let view = machine.update_view(at(600));
+    assert_eq!(view.promoted_for, Some(Duration::from_millis(3_500)));
+}
+
+#[test]
+fn primary_is_expected_to_reply_20_ms_after_the_nearest_sentinel() {
+    let mut machine = agreed();
+    for (key, round_trip) in [(0, 70), (1, 40), (2, 5_000)] {
+        let reply = without_listing(report((5, OLD, FailoverStage::None)));
+        machine.on_report(at(round_trip), key, at(0), reply);
+    }
+
+    // A round trip counts as a second at most.
+    for (nearest, expected) in [(1, 60), (0, 90), (2, 1_020)] {
+        let view = machine.update_view(at(5_000));
+        assert_eq!(view.reply_time, Duration::from_millis(expected));
+        fail(&mut machine, nearest);
+    }
+}
+
+#[test]
+fn time_to_open_a_connection_is_that_of_the_last_one() {
+    let mut machine = agreed();
+    assert_eq!(machine.open_time(), None);
+
+    for open_time in [30, 10].map(Duration::from_millis) {
+        machine.on_opened(0, at(0), open_time);
+        assert_eq!(machine.open_time(), Some(open_time));
+        assert_eq!(machine.update_view(at(0)).open_time, open_time);
+    }
+}
+
+#[test]
+fn event_makes_a_query_due_at_once() {
+    let mut machine = agreed();
+    machine.begin_query(at(0), 0);
+    assert_eq!(machine.next_query(0, true), Some(at(1_000)));
+
+    machine.on_event(0);
+    assert_eq!(machine.next_query(0, true), Some(AT_ONCE));
+}
+
+#[test]
+fn sentinel_is_asked_more_often_while_it_may_name_another_primary_without_an_event() {
+    for (stage, is_usable, is_subscribed, next) in [
+        (FailoverStage::None, true, false, 1_000),
+        (FailoverStage::None, false, true, 1_000),
+        (FailoverStage::None, false, false, 100),
+        (FailoverStage::Started, true, true, 100),
+    ] {
+        let mut machine = agreed();
+        tell(&mut machine, 0, 0, (5, OLD, stage));
+        machine.on_dialled(at(0), &primary(OLD), is_usable);
+        machine.begin_query(at(0), 0);
+
+        let situation = format!("{stage:?}, {is_usable}, {is_subscribed}");
+        assert_eq!(
+            machine.next_query(0, is_subscribed),
+            Some(at(next)),
+            "{situation}"
+        );
+
+        fail(&mut machine, 0);
+        assert_eq!(
+            machine.next_query(0, is_subscribed),
+            Some(at(1_000)),
+            "{situation}"
+        );
+    }
+}
+
+/// Returns the number of sentinels with which the first sentinel need not list its peers.
+fn expected_count(machine: &mut SentinelMachine, now: u64) -> Option<usize> {
+    match machine.begin_query(at(now), 0).peers {
+        PeerQuery::Always => None,
+        PeerQuery::UnlessCountIs(count) => Some(count),
+    }
+}
+
+#[test]
+fn peers_are_listed_when_their_number_changes_and_each_second_while_one_has_failed() {
+    let mut machine = with_url(&["a:1"]);
+    assert_eq!(expected_count(&mut machine, 0), None);
+
+    list(&mut machine, 0, "a", &["b", "c"]);
+    assert_eq!(expected_count(&mut machine, 9_000), Some(3));
+
+    fail(&mut machine, 1);
+    assert_eq!(expected_count(&mut machine, 999), Some(3));
+    assert_eq!(expected_count(&mut machine, 1_000), None);
+}
+
+#[test]
+fn replicas_are_listed_at_first_and_not_again_after_a_refusal() {
+    let mut machine = agreed();
+    assert!(machine.begin_query(at(0), 0).has_replicas);
+
+    let refused = SentinelReport {
+        replicas: Some(Err(Problem::ForbiddenCommand.cause())),
+        ..report((5, OLD, FailoverStage::None))
+    };
+    machine.on_report(at(0), 0, at(0), without_listing(refused));
+    assert!(!machine.begin_query(at(60_000), 0).has_replicas);
+}
+
+/// The state of the last of three sentinels. The other two reply at once.
+#[derive(Clone, Copy, Debug)]
+enum Third {
+    RepliesAfter(u64),
+    Pending,
+    Failed,
+}
+
+fn healthy_replica() -> ListedReplica {
+    ListedReplica {
+        name: "r:1".into(),
+        run_id: Some("r".into()),
+        has_priority_0: false,
+        contact: Contact::Replies,
+        link: Link::Unknown,
+    }
+}
+
+/// Returns a reply that lists this replica, and a healthy one.
+fn reply_with(replica: ListedReplica) -> QueryReply {
+    let other = ListedReplica {
+        name: "other:1".into(),
+        run_id: Some("other".into()),
+        ..healthy_replica()
+    };
+    without_listing(SentinelReport {
+        replicas: Some(Ok(vec![replica, other])),
+        ..report((5, OLD, FailoverStage::None))
+    })
+}
+
+/// Returns a machine whose sentinels were asked at 0 ms, and list this replica.
+fn listing_replica(replica: &ListedReplica, third: Third) -> SentinelMachine {
+    let reply = reply_with(replica.clone());
+
+    let mut machine = with_url(&["a:1", "b:1", "c:1"]);
+    machine.on_report(at(0), 0, at(0), reply.clone());
+    machine.on_report(at(0), 1, at(0), reply.clone());
+    match third {
+        Third::RepliesAfter(millis) => machine.on_report(at(millis), 2, at(0), reply),
+        Third::Pending => {}
+        Third::Failed => fail(&mut machine, 2),
+    }
+
+    machine.update_view(at(100));
+    machine
+}
+
+#[test]
+fn replicas_are_listed_more_often_while_a_sentinel_is_late_or_a_replica_is_unfit() {
+    let healthy = healthy_replica();
+    let lost = ListedReplica {
+        contact: Contact::Lost,
+        ..healthy_replica()
+    };
+    let never_promoted = ListedReplica {
+        has_priority_0: true,
+        ..healthy_replica()
+    };
+
+    for (replica, third, max_age) in [
+        (&healthy, Third::RepliesAfter(20), 10_000),
+        (&healthy, Third::RepliesAfter(21), 1_000),
+        (&healthy, Third::Pending, 1_000),
+        (&healthy, Third::Failed, 1_000),
+        (&lost, Third::RepliesAfter(0), 1_000),
+        (&never_promoted, Third::RepliesAfter(0), 1_000),
+        (&lost, Third::Failed, 0),
+    ] {
+        let mut machine = listing_replica(replica, third);
+        for age in [0, 999, 1_000, 9_999, 10_000] {
+            let is_listed = machine.begin_query(at(age), 0).has_replicas;
+            assert_eq!(is_listed, age >= max_age, "{age}, {third:?}, {replica:?}");
+        }
+    }
+}
+
+#[test]
+fn sentinel_that_alone_sees_a_replica_fail_lists_it_each_second() {
+    for (contact, link) in [
+        (Contact::Lost, Link::Unknown),
+        (Contact::Replies, Link::FirstSync),
+    ] {
+        let mut machine = listing_replica(&healthy_replica(), Third::RepliesAfter(0));
+        let replica = ListedReplica {
+            contact,
+            link,
+            ..healthy_replica()
+        };
+        machine.on_report(at(0), 0, at(0), reply_with(replica));
+
+        let view = machine.update_view(at(100));
+        assert!(!view.candidates().unwrap().leaves_out_any());
+
+        let is_listed = [0, 1].map(|key| machine.begin_query(at(1_000), key).has_replicas);
+        assert_eq!(is_listed, [true, false], "{contact:?}");
+    }
 }
