@@ -208,6 +208,47 @@ mod tests {
     }
 
     #[test]
+    fn failover_between_two_views_counts_from_the_second() {
+        let span = Duration::from_secs(2);
+        for (port, term, expected) in [(1, 1, false), (2, 1, true), (1, 2, true)] {
+            let mut state = FailoverState::new();
+            state.on_view(at(0), &view(primary(1), 1));
+            state.on_view(at(10), &view(primary(port), term));
+
+            let had_failover = state.had_failover(at(12), span, &NodeState::Connected);
+            assert_eq!(had_failover, expected, "{port}, {term}");
+        }
+    }
+
+    #[test]
+    fn promotion_before_the_first_view_counts_for_a_span() {
+        let promoted = View {
+            promoted_for: Some(Duration::from_secs(3)),
+            ..view(primary(1), 0)
+        };
+        let mut state = FailoverState::new();
+        state.on_view(at(10), &promoted);
+
+        let span = Duration::from_secs(5);
+        assert!(state.had_failover(at(12), span, &NodeState::Connected));
+        assert!(!state.had_failover(at(13), span, &NodeState::Connected));
+    }
+
+    #[test]
+    fn node_that_forgets_its_views_compares_only_the_primary() {
+        let moved = ViewChange::Failover { has_moved: true };
+        for (port, expected) in [(1, ViewChange::Verdict), (2, moved)] {
+            let mut state = FailoverState::new();
+            state.on_view(at(0), &view(primary(1), 5));
+            assert_eq!(state.view().term, 5);
+
+            state.forget_views();
+            assert_eq!(state.view(), &View::default());
+            assert_eq!(state.on_view(at(1), &view(primary(port), 0)), expected);
+        }
+    }
+
+    #[test]
     fn primary_that_has_just_failed_beside_a_missing_sentinel_may_have_stepped_down() {
         let replies = Some(Instant::EPOCH);
         for (kind, seconds, is_complete, reported, expected) in [
@@ -221,7 +262,7 @@ mod tests {
             let view = View {
                 is_complete,
                 covered_until: replies,
-                sentinels: vec![("a:1".into(), reported)],
+                sentinels: vec![("a:1".into(), reported), ("b:1".into(), None)],
                 ..View::default()
             };
             let primary = NodeState::Down {

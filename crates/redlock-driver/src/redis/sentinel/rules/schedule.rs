@@ -186,6 +186,14 @@ mod tests {
     }
 
     #[test]
+    fn reply_that_is_read_while_the_first_connection_opens_gets_its_query() {
+        let mut schedule = Schedule::default();
+        schedule.cover(at(200), at(200));
+        schedule.on_opened(at(100));
+        assert_eq!(schedule.next(INTERVAL), at(200));
+    }
+
+    #[test]
     fn distant_sentinel_may_have_more_queries_in_flight() {
         for (round_trip, queries) in [(0, 2), (30, 3), (31, 4), (300, 12)] {
             assert_eq!(max_queries(Duration::from_millis(round_trip)), queries);
