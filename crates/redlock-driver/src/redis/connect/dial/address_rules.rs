@@ -127,6 +127,14 @@ mod tests {
     }
 
     #[test]
+    fn last_answer_lacks_the_missing_family() {
+        assert_eq!(KnownAddresses::default().last_answer(), []);
+
+        let known = after(&["127.0.0.1 ::1", "::1"]);
+        assert_eq!(known.last_answer(), addresses("::1"));
+    }
+
+    #[test]
     fn fallback_has_the_missing_family_until_a_connection_works_without_it() {
         let mut known = after(&["127.0.0.1 ::1", "::1"]);
         assert_eq!(known.for_fallback(), addresses("127.0.0.1 ::1"));

@@ -209,6 +209,15 @@ mod tests {
     }
 
     #[test]
+    fn only_a_fallback_has_a_cause() {
+        let (trust, _) = trusted();
+        assert_eq!(trust.fallback_cause(), None);
+
+        let (trust, _) = fallback(None);
+        assert_eq!(trust.fallback_cause(), Some(&unreachable()));
+    }
+
+    #[test]
     fn late_connection_is_trusted_again() {
         let (mut trust, _) = fallback(Some(1));
         assert!(trust.keeps(1));
