@@ -107,6 +107,15 @@ fn repair_makes_the_release_of_a_refused_token_needed_again() {
 }
 
 #[test]
+fn release_without_a_token_is_never_needless() {
+    let release = Request {
+        token: None,
+        ..delete(1, 10)
+    };
+    assert!(!PendingReleases::<()>::new(false).is_needless(&release));
+}
+
+#[test]
 fn first_two_repetitions_have_no_pause() {
     let releases = &mut pending(&[0, 1, 2], &mut Outbox::new());
     assert_eq!(sent(releases, 0, 9), 2);
@@ -123,6 +132,33 @@ fn release_waits_for_a_connection_and_for_room() {
     assert!(releases.lacks_room());
     assert_eq!(sent(releases, 0, 2), 1);
     assert!(!releases.lacks_room());
+}
+
+#[test]
+fn repeated_release_has_at_least_a_second_for_its_reply() {
+    for (reply_timeout, expected) in [(50, 1_000), (3_000, 3_000)] {
+        let mut release = entry(1, delete(1, 10));
+        release.reply_timeout = Duration::from_millis(reply_timeout);
+
+        let mut connection = connection();
+        let out = &mut Outbox::new();
+        send(at(0), release, &mut connection, out);
+
+        let timeout = connection.entries().next().unwrap().timeout;
+        assert_eq!(timeout, Some(at(expected)));
+        assert_eq!(out.timeout(), Some(at(expected)));
+    }
+}
+
+#[test]
+fn release_without_a_connection_asks_for_a_timeout_at_its_expiry_but_not_at_once() {
+    for (now, expected) in [(0, 9_000), (8_999, 9_499)] {
+        let mut releases = pending(&[0], &mut Outbox::new());
+        let out = &mut Outbox::new();
+        releases.send_due(at(now), None, 9, out);
+
+        assert_eq!(out.timeout(), Some(at(expected)));
+    }
 }
 
 #[test]
@@ -145,8 +181,9 @@ fn key_may_exist_for_the_longest_ttl_with_drift_and_delay() {
 
 #[test]
 fn oldest_release_is_given_up_if_too_many_are_pending() {
+    let documented_limit = 131_072;
     let out = &mut Outbox::new();
-    let releases = pending(&vec![0; MAX_PENDING + 1], out);
+    let releases = pending(&vec![0; documented_limit + 1], out);
 
     let overloaded = Fault::NotExecuted(Cause::new(CauseKind::Overloaded));
     assert_eq!(results(out), [Err(overloaded)]);
@@ -211,4 +248,64 @@ fn release_is_repeated_after_a_failover_if_only_its_copy_has_found_no_key() {
         releases.repeat_recent(at(0));
         assert_eq!(releases.entries().count(), expected);
     }
+}
+
+#[test]
+fn last_release_is_remembered_until_its_key_would_have_expired() {
+    let mut releases = PendingReleases::new(true);
+    releases.on_request(&set(1, 10));
+    assert!(!releases.has_recent());
+
+    let answer = entry(1, delete(1, 10)).answer(Ok(Reply::Int(1)));
+    releases.on_answer(at(5), &answer);
+
+    assert!(releases.has_recent());
+    assert_eq!(releases.last_recent(at(1_004)).unwrap().replied_at, at(5));
+    assert!(releases.last_recent(at(1_005)).is_none());
+}
+
+#[test]
+fn recent_releases_are_repeated_only_while_few_are_pending() {
+    let mut releases = pending(&vec![0; ROOM_FOR_ACQUIRES - 1], &mut Outbox::new());
+    releases.recent = Some(RecentReleases::default());
+    for token in [2, 3] {
+        let answer = entry(1, delete(token, 10)).answer(Ok(Reply::Int(1)));
+        releases.remember(at(0), &answer);
+    }
+
+    releases.repeat_recent(at(0));
+    assert_eq!(releases.entries().count(), ROOM_FOR_ACQUIRES);
+}
+
+#[test]
+fn refused_tokens_are_remembered_up_to_a_limit() {
+    let with_token = |number: usize, request| {
+        let mut bytes = [0; Token::LEN];
+        bytes[..size_of::<usize>()].copy_from_slice(&number.to_le_bytes());
+        Request {
+            token: Some(Token::from_bytes(bytes)),
+            ..request
+        }
+    };
+    let first_release = with_token(0, delete(1, 10));
+
+    let releases = &mut PendingReleases::new(false);
+    for number in 0..MAX_REFUSED {
+        fail(releases, with_token(number, set(1, 10)), NOT_EXECUTED);
+    }
+    assert!(releases.is_needless(&first_release));
+
+    fail(releases, with_token(MAX_REFUSED, set(1, 10)), NOT_EXECUTED);
+    assert!(!releases.is_needless(&first_release));
+}
+
+#[test]
+fn caller_of_each_release_that_is_given_up_gets_the_cause() {
+    let out = &mut Outbox::new();
+    let mut releases = pending(&[0, 0], out);
+    let cause = Cause::new(CauseKind::Unreachable);
+    releases.give_up_all(&cause, out);
+
+    assert_eq!(results(out), vec![Err(Fault::NotExecuted(cause)); 2]);
+    assert!(!releases.has_pending());
 }
