@@ -14,6 +14,8 @@ pub(super) mod delivery;
 pub(super) mod fixtures;
 pub(super) mod system;
 pub(super) mod table;
+#[cfg(test)]
+mod tests;
 mod wrappers;
 
 use std::collections::{BTreeMap, BTreeSet};

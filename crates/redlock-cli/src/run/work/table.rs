@@ -154,3 +154,39 @@ const MAX_NAMES: usize = 20;
 
 /// The unit of the times in `/proc`. Linux has a `USER_HZ` of 100 on all targets of Rust.
 const CLOCK_TICK: Duration = Duration::from_millis(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::work::fixtures::{ROOT, command, process};
+
+    #[test]
+    fn masks_have_sighup_in_their_lowest_bit() {
+        let process = Process {
+            handled: 0x4000,
+            held: 0x1,
+            ignored: 0x2,
+            ..command()
+        };
+
+        for signal in [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM] {
+            assert_eq!(process.handles(signal), signal == Signal::TERM);
+            assert_eq!(process.holds(signal), signal == Signal::HUP);
+            assert_eq!(process.ignores(signal), signal == Signal::INT);
+        }
+    }
+
+    #[test]
+    fn list_names_twenty_processes_and_counts_the_rest() {
+        let hidden = |pid| process(pid, ROOT).in_state(State::Hidden);
+        let processes: Vec<_> = (1..=22).map(hidden).collect();
+        let first = |count| list(processes.iter().take(count));
+
+        assert_eq!(first(0), None);
+        assert_eq!(first(1).unwrap(), "process 1");
+        assert_eq!(first(2).unwrap(), "processes 1 and 2");
+        assert!(first(20).unwrap().ends_with(" 19 and 20"));
+        assert!(first(21).unwrap().ends_with(" 20 and 1 more"));
+        assert!(first(22).unwrap().ends_with(" 20 and 2 more"));
+    }
+}
