@@ -101,6 +101,12 @@ fn group_of_a_shell_or_a_hidden_command_gets_the_signal_except_with_main() {
 }
 
 #[test]
+fn group_of_a_hidden_command_gets_the_signal_also_if_other_members_are_seen() {
+    let tree = [command().in_state(State::Hidden), process(101, ROOT)];
+    assert_eq!(term(Scope::Program, &tree).first, [-COMMAND]);
+}
+
+#[test]
 fn hidden_worker_brings_no_further_signal_to_its_group() {
     let worker = |parent| process(101, parent).in_state(State::Hidden);
     let mut case = term(Scope::Program, &[command(), worker(COMMAND)]);
@@ -129,6 +135,16 @@ fn what_the_command_leaves_gets_the_signal_once() {
         assert_eq!(case.then(&left), [receiver]);
         assert_eq!(case.then(&left), NONE);
     }
+}
+
+#[test]
+fn signal_for_the_group_reaches_an_orphan_with_the_children_in_its_group() {
+    let step = |parent| process(101, parent).in_group(101);
+    let child = |pid, group| process(pid, 101).in_group(group);
+    let mut case = term(Scope::Group, &[command(), step(COMMAND)]);
+
+    let left = [step(ROOT), child(102, 101), child(103, 103)];
+    assert_eq!(case.then(&left), [-101]);
 }
 
 #[test]
@@ -252,6 +268,16 @@ fn widened_signal_reaches_the_earlier_members_of_the_group_once() {
 }
 
 #[test]
+fn process_with_a_widened_signal_gets_no_second_one_with_its_script() {
+    let shell = |parent| process(101, parent).shell().in_group(101);
+    let step = || process(102, 101);
+    let mut case = term(Scope::Program, &[command(), shell(COMMAND), step()]);
+    assert_eq!(case.widen(), [102]);
+
+    assert_eq!(case.then(&[shell(ROOT), step()]), [-101]);
+}
+
+#[test]
 fn processes_without_the_signal_are_named_unless_it_was_for_all() {
     let tree = [
         command(),
@@ -287,6 +313,37 @@ fn what_a_known_wrapper_signals_is_left_out() {
     let left = [process(103, ROOT)];
     assert_eq!(term(Scope::Program, &tree(timeout())).then(&left), NONE);
     assert_eq!(term(Scope::Main, &tree(timeout())).then(&left), [-COMMAND]);
+}
+
+#[test]
+fn protected_wrapper_forwards_the_signal_that_the_terminal_has_sent() {
+    let wrapper = command().running("tini job").protected();
+    let mut work = Work::new(COMMAND);
+    show(&mut work, &[wrapper, process(101, COMMAND).in_group(101)]);
+
+    let mut delivery = Delivery::new(Signal::INT, Scope::All).without_group(&work);
+    let batch = delivery.begin(&mut work);
+
+    assert_eq!(batch.targets, []);
+    assert_eq!(batch.protected, None);
+}
+
+#[test]
+fn wrapper_below_a_service_is_not_presumed_to_forward_the_signal() {
+    for (parent, gets_it) in [("nice sudo job", true), ("service", false)] {
+        let tree = |wakeups| {
+            let shell = process(102, 101).shell().trapping().running("sh job");
+            [
+                command().running(parent),
+                process(101, COMMAND).running("sudo job"),
+                shell.with(|it| it.wakeups = wakeups),
+                process(103, 102),
+            ]
+        };
+
+        let receivers = term(Scope::Program, &tree(0)).then(&tree(1));
+        assert_eq!(receivers.contains(&103), gets_it, "{parent}");
+    }
 }
 
 #[test]
