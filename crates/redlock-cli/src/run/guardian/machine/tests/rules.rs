@@ -179,6 +179,15 @@ fn mode_decides_about_a_forwarded_signal_but_not_about_a_key_or_a_loss() {
 }
 
 #[test]
+fn widened_signal_reaches_the_rest_of_the_group() {
+    let mut rig = service(POLICY);
+    assert_eq!(rig.order(STOP).receivers(Signal::TERM), [COMMAND]);
+
+    rig.order(Order::Widen(Signal::TERM));
+    assert_eq!(rig.receivers(Signal::TERM), [101]);
+}
+
+#[test]
 fn signal_is_widened_unless_the_guardian_has_got_it_too() {
     for signal in [Signal::TERM, Signal::HUP, Signal::TSTP] {
         let mut rig = service(POLICY);
@@ -471,6 +480,18 @@ fn death_by_a_signal_from_elsewhere_is_reported() {
 }
 
 #[test]
+fn worker_that_loses_its_parent_during_a_stop_is_waited_for() {
+    let worker = |parent| worker(parent).in_group(101);
+    let mut rig = Rig::new(POLICY, &[command(), worker(COMMAND)]);
+    rig.order(STOP);
+
+    rig.processes[1] = worker(ROOT);
+    rig.after(5).exit(&[worker(ROOT)]);
+
+    assert!(!rig.is_finished());
+}
+
+#[test]
 fn table_from_before_the_end_of_the_command_causes_no_signal() {
     let mut rig = service(POLICY);
     rig.order(STOP);
@@ -558,6 +579,18 @@ fn log_reader_is_waited_for_without_a_limit_unless_a_daemon_may_write_to_it() {
     assert!(!rig.after(0).after(GRACE - 1).is_finished());
     assert_eq!(rig.notices(), []);
     assert!(rig.after(1).is_finished());
+}
+
+#[test]
+fn time_beside_a_daemon_before_a_stop_does_not_end_the_wait_for_the_work() {
+    let mut rig = Rig::new(POLICY, &[command(), worker(COMMAND), daemon()]);
+    rig.after(0).after(GRACE);
+
+    let end = Input::CommandEnded(killed(Signal::TERM));
+    rig.machine.handle(end, rig.now);
+    rig.machine.handle(Input::Order(Order::Finish), rig.now);
+
+    assert!(!rig.is_finished());
 }
 
 #[test]
