@@ -14,7 +14,8 @@ pub(super) struct Part {
     pub(super) names: &'static str,
 }
 
-/// The parts that take longest come first, so that none of them runs alone at the end.
+/// The parts that take longest come first, so that none of them runs alone at the end. They leave
+/// out slow tests of cost and fairness, and the self-tests of the conformance checks.
 pub(super) const PARTS: &[Part] = &[
     part("crates/redlock-tokio/tests/real_servers.rs", ""),
     part(
@@ -23,21 +24,27 @@ pub(super) const PARTS: &[Part] = &[
     ),
     part(
         PROGRAM,
-        "run:: failures::lost_lease failures::killed failures::frozen holders::release queue::errors queue::lists queue::operator",
+        "run:: failures::lost_lease failures::killed failures::frozen holders::release \
+         queue::errors queue::lists queue::operator !queue::lists::long_list",
     ),
     part("crates/redlock-claims/tests/queue/main.rs", ""),
-    part("crates/redlock-driver/src/lib.rs", ""),
+    part("crates/redlock-driver/src/lib.rs", "!conformance::"),
     part("crates/redlock-smol/tests/real_servers.rs", ADAPTER),
     part("crates/redlock-blocking/tests/real_servers.rs", ADAPTER),
     part("crates/redlock-async-std/tests/real_servers.rs", ADAPTER),
-    part("crates/redlock-tokio/tests/in_memory/main.rs", ""),
+    part(
+        "crates/redlock-tokio/tests/in_memory/main.rs",
+        "!wake_on_release::yields_cost !wake_on_release::managers_without",
+    ),
     part("crates/redlock-cli/src/main.rs", ""),
     part("crates/redlock-blocking/tests/threads/main.rs", ""),
     part("crates/redlock-blocking/src/lib.rs", ""),
     part("crates/redlock-claims/src/lib.rs", ""),
     part(
         "tests/simulation/src/lib.rs",
-        "!steady:: !sentinel::probes !waiting::bystander !queue::deployments !cluster::steady !cluster::frozen_shard",
+        "!cluster::frozen_shard !cluster::steady !queue::deployments !sentinel::probes \
+         !several::waiters !slow::close::close_deletes_more !slow::slow_incidents !steady:: \
+         !waiting::bystander !waiting::line::old_key_costs !waiting::names::no_manager",
     ),
     part("crates/redlock-core/tests/contracts.rs", ""),
     part("crates/redlock-core/tests/transcripts.rs", ""),
