@@ -1,4 +1,4 @@
-//! The tests that need a quiet machine. They run first, one at a time, beside only jobs with a low priority.
+//! The tests that need a quiet machine. They run first, one at a time, beside only builds and computations.
 
 use super::side_by_side::{Job, Kind, in_environment_of};
 

@@ -1,5 +1,5 @@
 //! Runs several test programs at a time, because most of them wait for servers and timers and use little processor
-//! time. Builds that the tests do not need, and tests that only compute, get the time that is left.
+//! time. Builds that the tests do not need, and tests that only compute, run beside them.
 
 use std::collections::VecDeque;
 use std::ffi::OsStr;
@@ -26,13 +26,13 @@ pub(super) struct Job {
 /// What may run at the same time as a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// Only jobs with a low priority. These jobs run first.
+    /// Only builds and computations. These jobs run first.
     Alone,
     /// No other build, because cargo locks its folder. It has a low priority.
     Build,
-    /// One such job for each processor. It has a low priority.
+    /// One such job for each processor.
     Computation,
-    /// Other tests, and jobs with a low priority.
+    /// Other tests, builds and computations.
     Tests,
 }
 
@@ -72,7 +72,12 @@ impl Job {
 
     /// Marks tests that keep a processor busy, and do not depend on real time.
     pub(super) fn set_computation(&mut self) {
-        (self.command, self.kind) = (with_low_priority(&self.command), Kind::Computation);
+        self.kind = Kind::Computation;
+    }
+
+    /// Gives the job only the processor time that all other programs of the machine leave.
+    pub(super) fn lower_priority(&mut self) {
+        self.command = with_low_priority(&self.command);
     }
 }
 
@@ -390,14 +395,14 @@ mod tests {
     }
 
     #[test]
-    fn builds_and_computations_have_a_low_priority() {
+    fn builds_and_lowered_jobs_have_a_low_priority() {
         let mut job = shell(
             "low",
             "[ $(nice 2>/dev/null || ps -o nice= -p $$) -gt 0 ] && [ $KEPT$PWD = yes/ ]",
         );
         job.command.env("KEPT", "yes").current_dir("/");
         let build = Job::build(&job.command);
-        job.set_computation();
+        job.lower_priority();
         assert_eq!(
             run_two_at_a_time("low", vec![build, job]),
             Ok(Count::default())

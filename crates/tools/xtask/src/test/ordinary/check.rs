@@ -11,7 +11,7 @@ use crate::steps::Steps;
 use crate::test::builds::{self, BUILDS};
 use crate::test::environment::TestEnvironment;
 use crate::test::output::Count;
-use crate::test::side_by_side::{self, Job};
+use crate::test::side_by_side::{self, Job, Kind};
 use crate::test::valkey::Valkey;
 use crate::test::{matrix, quiet, suite};
 use crate::{api, dependencies, imports, links, packages};
@@ -143,6 +143,11 @@ fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey) -> Result<Te
         let rank = |job: &Job| LONGEST.iter().position(|name| job.name.contains(name));
         jobs.sort_by_key(|job| rank(job).unwrap_or(LONGEST.len()));
         schedule(&mut jobs)?;
+        // Some of these tests have short timeouts. `cargo xtask test` has none, and lowers no
+        // priority, because such a job hardly advances on a busy machine.
+        jobs.iter_mut()
+            .filter(|job| job.kind == Kind::Computation)
+            .for_each(Job::lower_priority);
         // This also lints the core, the driver, queues, the adapter for tokio, and etcd without TLS.
         jobs.push(Job::build(&builds::lint_alone(&[
             "-p",

@@ -22,7 +22,7 @@ const COMPUTING: [&str; 5] = [
     "tests/simulation/",
 ];
 
-/// Gives tests that need a quiet machine jobs of their own, and those that only compute a low priority.
+/// Gives tests that need a quiet machine jobs of their own, and marks those that only compute.
 fn schedule(jobs: &mut Vec<Job>) -> Result<(), String> {
     quiet::set_apart(jobs)?;
     let only_computes = |job: &&mut Job| {
