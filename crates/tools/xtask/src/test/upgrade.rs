@@ -68,10 +68,7 @@ pub(crate) fn run(prefix: &str, server: Option<&Path>, long: bool) -> Result<(),
             ]);
         }
         // The first state with format 5 is also the first that finds the sentinels which its URL does not name.
-        if checkout
-            .join("crates/redlock-claims/tests/queue/many.rs")
-            .exists()
-        {
+        if has_format_5(&checkout)? {
             job.command.args(["--skip", "only_old_is_a_second_holder"]);
         } else {
             job.name += ", without format 5";
@@ -81,6 +78,14 @@ pub(crate) fn run(prefix: &str, server: Option<&Path>, long: bool) -> Result<(),
     }
     side_by_side::run(jobs, &environment)?;
     environment.finish().map(drop)
+}
+
+/// Returns whether a released state writes format 5. Only those with the version 0.1.0 do not.
+fn has_format_5(checkout: &Path) -> Result<bool, String> {
+    let file = checkout.join("Cargo.toml");
+    let manifest =
+        fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+    Ok(!manifest.lines().any(|line| line == r#"version = "0.1.0""#))
 }
 
 /// Builds a program of `tests/released` with the released crates, as another package of their workspace.
