@@ -48,6 +48,7 @@ const NO_USERS: Limit = Limit {
         "trial_lease::server_without_scripts_and_compare_commands_is_an_error",
         "trial_lease::trial_lease_that_cannot_be_released_expires_soon",
         "trial_lease::trial_lease_uses_the_key_prefix",
+        "transient::lasting_error_of_a_claim",
     ],
 };
 
@@ -139,6 +140,7 @@ const OTHER_ADMINISTRATION: Limit = Limit {
         "limits::workers_alone_drain_a_full_server",
         "reconnect::restarted_server_is_reconnected",
         "sentinel::",
+        "transient::server_without_time",
     ],
 };
 
