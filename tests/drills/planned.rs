@@ -176,6 +176,8 @@ fn fail_over(
     }));
     let old = match setup {
         Setup::DeadConnections => {
+            // Without the leader, clients rely on the replicas that the others see in sync.
+            sentinel::wait_until_in_sync(deployment, deployment.all_servers().len() - 1);
             relays[leader].black_hole_existing();
             deployment.begin_failover(leader)
         }

@@ -14,6 +14,7 @@ use super::{deployment, runtime};
 use crate::form::{config, is_long, patient};
 use crate::repeated::side_by_side;
 use crate::rounds;
+use crate::steps::sentinel::wait_until_in_sync;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Leader {
@@ -89,6 +90,9 @@ fn play(leader: Leader, replicas: u32, rounds: usize) -> Tally {
     let mut tally = Tally::default();
     for _ in 0..rounds {
         servers.wait_until_ready();
+        // For up to 1.5 s after its first sync, the sentinels still rule out a replica. If a late
+        // leader promotes it meanwhile, the other replica confirms writes that are lost.
+        wait_until_in_sync(&servers, servers.all_servers().len() - 1);
         servers.wait_until_failover_would_last(Duration::from_secs(2));
         let name = unique("round");
         let first = long_lived
@@ -173,7 +177,10 @@ async fn judge(url: &str, name: &str, held: &[Lease], added: Vec<String>, tally:
     let mut tokens = BTreeSet::new();
     for lease in held {
         match manager.lock(lease.resource()).try_acquire().await {
-            Ok(_) => tally.second_holders += 1,
+            Ok(_) => {
+                println!("{} has a second holder", lease.resource());
+                tally.second_holders += 1;
+            }
             Err(Error::NotAcquired(refusal)) if refusal.is_taken() => {}
             Err(error) => panic!("the holder is not known: {error}"),
         }

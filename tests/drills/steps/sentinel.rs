@@ -185,7 +185,7 @@ fn take_down(load: &Load, deployment: &SentinelDeployment, server: &Server) {
 }
 
 /// Waits until the primary lists so many replicas with `state=online`, and then for 2 s.
-fn wait_until_in_sync(deployment: &SentinelDeployment, replicas: usize) {
+pub(crate) fn wait_until_in_sync(deployment: &SentinelDeployment, replicas: usize) {
     let primary = &deployment.all_servers()[deployment.primary()];
     wait_until("the replicas are in sync", HANG_LIMIT, || {
         thread::sleep(Duration::from_millis(50));
