@@ -2,21 +2,28 @@
 
 #![allow(
     clippy::unwrap_used,
+    clippy::expect_used,
     clippy::panic,
     reason = "a test fails by panicking"
 )]
 
-use std::io::{BufRead as _, BufReader, Lines};
-use std::process::{Child, ChildStdout, Command, Stdio};
+#[allow(
+    dead_code,
+    unreachable_pub,
+    clippy::needless_pass_by_ref_mut,
+    reason = "the released tests share this helper, and have other lints"
+)]
+#[path = "../../released/tests/support/mod.rs"]
+mod support;
 
-use redlock_tests::harness::{HANG_LIMIT, Server, own_servers, wait_until};
-use rustix::process::{Pid, Signal, kill_process};
+use redlock_tests::harness::{Server, own_servers};
+use support::Program;
 
 #[test]
 fn quickstart_outlasts_its_ttl_and_leaves_only_its_counter() {
     let Some(nodes) = own_servers(1) else { return };
 
-    let mut example = Example::start(env!("CARGO_BIN_EXE_example-quickstart"), &nodes);
+    let example = start(env!("CARGO_BIN_EXE_example-quickstart"), &nodes);
     example.await_line("fencing token 1");
     example.await_line("12 pages written");
     example.await_line("extended");
@@ -34,7 +41,7 @@ fn guarded_write_refuses_the_paused_holder_in_memory_and_on_redis() {
     let Some(nodes) = own_servers(1) else { return };
 
     for nodes in [&[], &nodes[..]] {
-        let mut example = Example::start(env!("CARGO_BIN_EXE_example-guarded-write"), nodes);
+        let example = start(env!("CARGO_BIN_EXE_example-guarded-write"), nodes);
         example.await_line("writes 41: done");
         example.await_line("writes 40: done");
         example.await_line("writes 99: REFUSED");
@@ -51,7 +58,7 @@ fn cron_skips_a_tick_that_is_taken_and_runs_a_later_one() {
         node.set(RESOURCE, "another process");
     }
 
-    let mut example = Example::start(env!("CARGO_BIN_EXE_example-cron"), &nodes);
+    let example = start(env!("CARGO_BIN_EXE_example-cron"), &nodes);
     example.await_line("is ready");
     let first_tick = example.line();
     assert!(
@@ -62,9 +69,10 @@ fn cron_skips_a_tick_that_is_taken_and_runs_a_later_one() {
     for node in &nodes {
         node.del(RESOURCE);
     }
-    example.await_line(&format!("process {} runs it", example.child.id()));
+    // A skipped tick has "another" before this word.
+    example.await_line(": process ");
 
-    kill_process(Pid::from_child(&example.child), Signal::INT).unwrap();
+    example.interrupt();
     example.await_line("has given back everything");
     example.finish();
 }
@@ -73,7 +81,7 @@ fn cron_skips_a_tick_that_is_taken_and_runs_a_later_one() {
 fn blocking_acquires_extends_and_releases() {
     let Some(nodes) = own_servers(3) else { return };
 
-    let mut example = Example::start(env!("CARGO_BIN_EXE_example-blocking"), &nodes);
+    let example = start(env!("CARGO_BIN_EXE_example-blocking"), &nodes);
     example.await_line("Acquired");
     example.await_line("Extended");
     example.await_line("Released");
@@ -86,62 +94,13 @@ fn blocking_acquires_extends_and_releases() {
 
 #[test]
 fn own_runtime_passes_the_conformance_checks_and_holds_a_lease() {
-    let mut example = Example::start(env!("CARGO_BIN_EXE_example-own-runtime"), &[]);
+    let example = start(env!("CARGO_BIN_EXE_example-own-runtime"), &[]);
     example.await_line("held for");
     example.finish();
 }
 
-/// A running example. It is killed when this is dropped.
-struct Example {
-    child: Child,
-    output: Lines<BufReader<ChildStdout>>,
-}
-
-impl Example {
-    /// Starts the program with the URLs of the nodes as its arguments.
-    fn start(program: &str, nodes: &[Server]) -> Self {
-        let mut child = Command::new(program)
-            .args(nodes.iter().map(|node| node.url()))
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let output = BufReader::new(child.stdout.take().unwrap()).lines();
-
-        Self { child, output }
-    }
-
-    /// Waits for the next line of its output.
-    #[track_caller]
-    fn line(&mut self) -> String {
-        let Some(line) = self.output.next() else {
-            panic!("the example has ended early: {:?}", self.child.wait());
-        };
-
-        line.unwrap()
-    }
-
-    /// Waits for a line that contains `part`.
-    #[track_caller]
-    fn await_line(&mut self, part: &str) {
-        while !self.line().contains(part) {}
-    }
-
-    /// Waits for its end, and panics if it has failed.
-    #[track_caller]
-    fn finish(mut self) {
-        wait_until("the example has ended", HANG_LIMIT, || {
-            self.child.try_wait().unwrap().is_some()
-        });
-
-        let status = self.child.wait().unwrap();
-        assert!(status.success(), "{status}");
-    }
-}
-
-impl Drop for Example {
-    fn drop(&mut self) {
-        // The process has already ended, unless the test has failed.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// Starts an example with the URLs of the nodes as its arguments.
+fn start(example: &str, nodes: &[Server]) -> Program {
+    let urls: Vec<_> = nodes.iter().map(|node| node.url()).collect();
+    Program::start(example, &urls)
 }
