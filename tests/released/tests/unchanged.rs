@@ -13,9 +13,15 @@ use std::{env, fs};
 
 use redlock_tests::harness::report_not_run;
 
+/// How many of the oldest released states have a folder of copies.
+const STATES_WITH_COPIES: usize = 6;
+
 #[test]
 fn released_files_are_not_edited() {
-    include_str!("../commits").lines().for_each(compare);
+    include_str!("../commits")
+        .lines()
+        .take(STATES_WITH_COPIES)
+        .for_each(compare);
 }
 
 fn compare(commit: &str) {
