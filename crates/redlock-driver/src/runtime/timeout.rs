@@ -73,3 +73,16 @@ pub(crate) async fn timeout_at<F: Future>(
         Either::Right(((), _)) => None,
     }
 }
+
+/// Returns the output of the future, or `None` if the clock reaches `deadline` or the runtime stops
+/// first. A task keeps the time, so this future may be polled anywhere.
+pub(crate) async fn timeout_in_task<F: Future>(
+    runtime: &impl Runtime,
+    deadline: Instant,
+    future: F,
+) -> Option<F::Output> {
+    match select(pin!(future), pin!(sleep_in_task(runtime, deadline))).await {
+        Either::Left((output, _)) => Some(output),
+        Either::Right(_) => None,
+    }
+}

@@ -6,7 +6,7 @@ use redis::cmd;
 use redlock_tests::harness::{
     HANG_LIMIT, SentinelDeployment, Server, Stopwatch, may_own_servers, wait_until,
 };
-use redlock_tokio::{Config, LossReason, Manager, Renewal};
+use redlock_tokio::{Config, Locks, LossReason, Manager, MemoryServer, Renewal, Tokio};
 
 fn manager(url: &str) -> Manager {
     let config = Config::builder()
@@ -216,7 +216,14 @@ async fn acquire_waits_for_the_copy_after_a_failover() {
     let deployment = SentinelDeployment::start();
     let [old, _] = deployment.promote();
     let config = Config::builder().replicas(1).attempts(1).build().unwrap();
-    let lock = Manager::single(deployment.url(), config).unwrap().lock("a");
+    let manager = Manager::single(deployment.url(), config).unwrap();
+    let lock = manager.lock("a");
+    let with_span = manager.lock("b").hold_at_least(2 * HANG_LIMIT);
+
+    // The first of these locks needs no replicas.
+    let in_memory = Manager::single(MemoryServer::new(Tokio::default()), Config::default());
+    let both = Locks::new([in_memory.unwrap().lock("c"), manager.lock("d")]);
+
     let demote = async {
         tokio::time::sleep(Duration::from_secs(3)).await;
         run(
@@ -227,7 +234,10 @@ async fn acquire_waits_for_the_copy_after_a_failover() {
             ),
         );
     };
-    assert!(tokio::join!(lock.acquire(), demote).0.unwrap().is_valid());
+    let acquired = tokio::join!(lock.acquire(), with_span.acquire(), both.acquire(), demote);
+    assert!(acquired.0.unwrap().is_valid());
+    assert!(acquired.1.unwrap().is_valid());
+    assert!(acquired.2.unwrap().is_valid());
 }
 
 /// The epoch begins at 0 again, and so is lower than the one that the client has seen.

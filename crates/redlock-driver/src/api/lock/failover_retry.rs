@@ -37,7 +37,7 @@ pub(crate) async fn across_failover<R: Runtime, T, E, F: Future<Output = Result<
 
         // A repetition is of no use if another client has the resource, if the failure has
         // outlasted the time that a failover needs, or if there was no failover.
-        if failure.is_taken() || waited >= MAX_FAILOVER_TIME || !had_failover(locks) {
+        if failure.is_taken() || waited >= MAX_FAILOVER_TIME || !locks.iter().any(had_failover) {
             return result;
         }
 
@@ -52,7 +52,9 @@ pub(crate) async fn across_failover<R: Runtime, T, E, F: Future<Output = Result<
             None => Some(acquire().await),
             Some(deadline) if runtime.now() >= deadline => None,
             // In a box, so that this rare case does not enlarge the future of each `acquire`.
-            Some(deadline) => timeout::timeout_at(runtime, deadline, Box::pin(acquire())).await,
+            Some(deadline) => {
+                Box::pin(timeout::timeout_in_task(runtime, deadline, acquire())).await
+            }
         };
         match repeated {
             Some(repeated) => result = repeated,
@@ -66,20 +68,16 @@ fn shortest_hold<R: Runtime>(locks: &[Lock<R>]) -> Option<Duration> {
     configs.filter_map(Config::hold_at_least).min()
 }
 
-/// Returns whether a failover can explain the failure of the last attempt.
-fn had_failover<R: Runtime>(locks: &[Lock<R>]) -> bool {
+/// Returns whether a failover at the nodes of this lock can explain the failure of the last attempt.
+fn had_failover<R: Runtime>(lock: &Lock<R>) -> bool {
     // That attempt may have begun one timeout ago.
-    let span = match locks.first().map(Lock::config) {
-        Some(Ok(config)) if config.replicas() > 0 => {
-            MAX_FAILOVER_TIME.max(config.operation_timeout())
-        }
-        Some(Ok(config)) => config.operation_timeout(),
-        Some(Err(_)) | None => Duration::ZERO,
+    let span = match lock.config() {
+        Ok(config) if config.replicas() > 0 => MAX_FAILOVER_TIME.max(config.operation_timeout()),
+        Ok(config) => config.operation_timeout(),
+        Err(_) => return false,
     };
 
-    let mut nodes = locks
-        .iter()
-        .flat_map(|lock| lock.acquirer.context().nodes.iter());
+    let mut nodes = lock.acquirer.context().nodes.iter();
     nodes.any(|node| node.had_failover(span))
 }
 
