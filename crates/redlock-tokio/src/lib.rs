@@ -57,6 +57,7 @@ pub mod claims;
 #[cfg(all(debug_assertions, not(test)))]
 mod precompiled;
 mod runtime;
+mod write_half;
 
 #[doc(inline)]
 pub use redlock_driver::shared_api::*;

@@ -13,6 +13,8 @@ use tokio::net::TcpStream;
 use tokio::net::UnixStream;
 use tokio::runtime::Handle;
 
+use crate::write_half;
+
 /// The tokio runtime that is current where a lease is acquired.
 ///
 /// Its clock is tokio's, so a test with paused time can run hours of renewals in milliseconds. In
@@ -119,7 +121,7 @@ impl Tokio {
                 let stream = UnixStream::connect(path).await?;
                 Ok(match pushes {
                     Some(pushes) => listen(&self, &client, stream, pushes).await?.into(),
-                    None => handshake(&client, stream, UnixStream::into_split)
+                    None => handshake(&client, stream, write_half::split_unix)
                         .await?
                         .into(),
                 })
@@ -151,7 +153,7 @@ impl Tokio {
         route.reach(ConnectStep::Login);
         Ok(match route.pushes {
             Some(pushes) => listen(&self, &client, stream, pushes).await?.into(),
-            None => handshake(&client, stream, TcpStream::into_split)
+            None => handshake(&client, stream, write_half::split_tcp)
                 .await?
                 .into(),
         })

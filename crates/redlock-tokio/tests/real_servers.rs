@@ -3,6 +3,7 @@
 #![allow(clippy::expect_used, reason = "a test fails by panicking")]
 
 mod holders;
+mod stopped_runtime;
 
 use std::future::Future;
 

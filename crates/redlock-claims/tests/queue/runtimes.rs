@@ -1,4 +1,4 @@
-//! A queue works on other runtimes than tokio.
+//! A queue works on other runtimes than tokio, and outlives a runtime.
 
 use redlock_smol::claims::Claims;
 use redlock_smol::{Config, Manager};
@@ -62,4 +62,44 @@ fn delayed_item_comes_on_async_std() {
             .await
             .unwrap();
     });
+}
+
+#[test]
+fn claims_of_a_stopped_runtime_keep_their_items_until_close() {
+    let node = shared_primaries(1).remove(0);
+    let config = Config::builder()
+        .ttl(10 * HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT);
+    let config = config.build().unwrap();
+
+    for closes_manager in [false, true] {
+        let name = unique("stopped");
+        let open = || {
+            let manager = redlock_tokio::Manager::single(node.url(), config.clone()).unwrap();
+            (
+                redlock_claims::Claims::new(&manager, &*name).unwrap(),
+                manager,
+            )
+        };
+        let ((queue, manager), (observer, _)) = (open(), open());
+        let [main, worker] = [(); 2].map(|()| tokio::runtime::Runtime::new().unwrap());
+        let claimed = || main.block_on(observer.counts()).unwrap().claimed;
+
+        let [dropped, owned] = ["a", "b"].map(|id| {
+            main.block_on(queue.add(id, "")).unwrap();
+            worker.block_on(queue.try_claim()).unwrap().unwrap()
+        });
+        drop(worker);
+        assert!(!owned.is_valid());
+        assert_eq!(claimed(), 2);
+
+        drop(dropped);
+        if closes_manager {
+            drop((owned, queue));
+            main.block_on(manager.close());
+        } else {
+            main.block_on(queue.close());
+        }
+        assert_eq!(claimed(), 0);
+    }
 }

@@ -26,6 +26,9 @@ use crate::runtime::{Runtime, cooperative};
 /// [`Manager::close`](crate::Manager::close) at the end of a program; otherwise the key may stay
 /// until its ttl has passed.
 ///
+/// If its runtime stops, the lease is lost with [`LossReason::Closed`]. Its key stays until it is
+/// dropped, released or expired, or the manager is closed, so a thread can finish its current step.
+///
 /// In a forked child the copy of a lease is not valid: `extend` and `release` fail, and dropping it
 /// does nothing. The parent still holds the lease.
 #[must_use = "a lease that is dropped is released at once"]

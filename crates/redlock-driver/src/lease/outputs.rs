@@ -15,10 +15,11 @@ use redlock_core::{
 use super::inner::LeaseInner;
 use super::observe::log;
 use super::parts::commands::LeaseCommand;
+use super::parts::completions::Operation;
 use super::state::LockedLease;
 use super::wait_task;
 use crate::node::Node;
-use crate::request::{ReplySink, Request, RequestId, SendOptions};
+use crate::request::{ReplySink, Request, RequestId, Role, SendOptions};
 use crate::runtime::{OnDrop, Runtime, TimerKey, TimerTarget, fork};
 use crate::wait::{Advice, Permit};
 
@@ -205,7 +206,7 @@ impl<R: Runtime> LeaseInner<R> {
     fn after_outputs(self: &Arc<Self>, mut state: LeaseGuard<'_>) {
         state.record_end(&self.context().recent);
 
-        // If its runtime has stopped, the lease is settled even if its machine is not.
+        // If its manager is closed, the lease may be settled even if its machine is not.
         if state.is_settled() || state.machine().is_settled() {
             self.settle(state);
             return;
@@ -228,7 +229,7 @@ impl<R: Runtime> LeaseInner<R> {
     }
 
     /// Sends a request that had to wait for a task of the runtime. If the node cannot take it here
-    /// either, it fails.
+    /// either, it fails, and a release is kept for `close`.
     fn send_unsent(self: &Arc<Self>, now: Instant, request: Request) {
         let id = request.id;
         let sent = self.send_to_node(now, request, SendOptions::default());
@@ -246,7 +247,13 @@ impl<R: Runtime> LeaseInner<R> {
         drop(state);
         drop(permit);
 
-        if sent.is_err() {
+        if let Err(request) = sent {
+            if request.role == Role::Release
+                && let Some(node) = self.context().nodes.get(request.node.index())
+            {
+                node.keep_release(*request);
+            }
+
             let fault = Fault::NotExecuted(Problem::NoRuntime.cause());
             Arc::clone(self).on_reply(now, id, Err(fault));
         }
@@ -362,9 +369,19 @@ impl<R: Runtime> TimerTarget for LeaseInner<R> {
         Self::abandon(&self);
     }
 
-    /// Ends the lease, which cannot be renewed or released any more.
+    /// Ends the lease. Without timeouts, it is settled when each of its deletes has a reply or has
+    /// failed.
     fn on_runtime_stopped(self: Arc<Self>) {
-        // Deletes are still written where a connection is open.
+        self.input_unless_settled(LockedLease::on_runtime_stopped);
+
+        // No timeout would end a release that is awaited on another runtime.
+        let notification = self.lock().completions().cancel(Operation::Release);
+        if let Some(notification) = notification {
+            notification.send();
+        }
+    }
+
+    fn on_closed(self: Arc<Self>) {
         self.input_unless_settled(LockedLease::abandon);
         self.settle(self.lock());
     }

@@ -235,7 +235,7 @@ impl<R: Runtime> LeaseRegistry<R> {
 
     /// Ends all leases, whatever is left to do for them, and their timers.
     pub(crate) fn stop(&self) {
-        self.for_each(TimerTarget::on_runtime_stopped);
+        self.for_each(TimerTarget::on_closed);
         let timers = std::mem::take(&mut lock(&self.state).timers);
         for timer in timers {
             timer.shut_down();

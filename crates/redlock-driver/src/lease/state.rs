@@ -59,7 +59,7 @@ pub(super) struct LockedLease {
     /// A caller has the lease, and may have begun its work. Otherwise `hold_at_least` does not
     /// apply.
     is_in_use: bool,
-    /// Nothing is left to do for the lease, or the runtime has stopped.
+    /// Nothing is left to do for the lease, or its manager is closed.
     is_settled: bool,
 }
 
@@ -221,7 +221,7 @@ impl LockedLease {
         stopwatch: Stopwatch,
         request: impl FnOnce(&mut LeaseMachine, Instant) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        if self.is_settled {
+        if self.is_settled || self.completions.is_abandoned() {
             return Err(Error::NoRuntime);
         }
 
@@ -291,6 +291,17 @@ impl LockedLease {
         }
         self.machine.abandon(self.now);
         self.completions.on_abandoned();
+    }
+
+    /// Ends the lease, which cannot be renewed. Its holder may work on another thread, and rely on
+    /// the validity that it has read. So its keys stay until it is released or abandoned.
+    pub(super) fn on_runtime_stopped(&mut self) {
+        if self.is_acquiring() {
+            self.abandon();
+        } else {
+            self.machine.stop_holding(self.now);
+            self.completions.on_abandoned();
+        }
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant) {

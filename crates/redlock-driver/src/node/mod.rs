@@ -5,6 +5,7 @@ mod backend;
 mod cli_writes;
 mod diagnosis;
 mod into_node;
+mod leftover_releases;
 mod memory;
 mod queries;
 mod spec;
@@ -253,11 +254,22 @@ impl Node {
         }
     }
 
-    /// Returns the releases that have no final reply, if the node is a Redis server.
+    /// Returns the releases that have no final reply. Unless the node is a Redis server, it knows
+    /// only the leftover ones.
     pub(crate) fn open_releases(&self) -> OpenReleases {
-        self.peek_backend()
-            .map(|backend| backend.open_releases())
-            .unwrap_or_default()
+        let (Some(backend), Some(leftovers)) = (self.peek_backend(), self.leftover_releases())
+        else {
+            return OpenReleases::default();
+        };
+
+        let mut releases = backend.open_releases();
+        releases.open.extend(
+            leftovers
+                .all()
+                .values()
+                .filter_map(Request::to_open_release),
+        );
+        releases
     }
 
     pub(crate) fn close(&self) {

@@ -16,6 +16,7 @@ use super::Node;
 use super::abilities::Abilities;
 use super::backend::{Backend, BackendOptions, SendAsScript, SharedHealth, UserTransport};
 use crate::node::transport::Transport;
+use crate::request::LeftoverReleases;
 use crate::runtime::fork::ProcessLocal;
 use crate::runtime::{AnyRuntime, Runtime};
 
@@ -76,6 +77,10 @@ impl NodeInner {
     /// Returns how many replicas must confirm a write.
     pub(super) const fn replicas(&self) -> u32 {
         self.options.replicas
+    }
+
+    pub(super) fn leftover_releases(&self) -> &LeftoverReleases {
+        &self.options.leftovers
     }
 
     #[inline]
@@ -189,6 +194,7 @@ impl Node {
             // The default observes no replies, which suits claims: they go through another node.
             // `build` replaces it.
             health: SharedHealth::default(),
+            leftovers: Arc::default(),
         })
     }
 

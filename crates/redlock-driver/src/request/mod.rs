@@ -4,6 +4,7 @@
 pub(crate) mod description;
 mod health;
 mod key_watch;
+mod leftover_releases;
 mod reply_sink;
 
 use std::slice;
@@ -18,6 +19,7 @@ pub(crate) use self::description::{Description, Syntax};
 pub use self::health::NodeState;
 pub(crate) use self::health::{HealthEvent, HealthTracker};
 pub(crate) use self::key_watch::{KeyState, KeyWatch, MANAGER_LEN, ManagerDigest, ValueDigest};
+pub(crate) use self::leftover_releases::LeftoverReleases;
 pub(crate) use self::reply_sink::{ReplySink, RequestId, SendOptions};
 
 /// A request to one node. Connections handle it by its [`Role`], and encode it by its
@@ -64,6 +66,7 @@ pub(crate) struct Details {
 pub(crate) struct OpenRelease {
     pub(crate) token: Token,
     pub(crate) is_abandoned: bool,
+    pub(crate) ends_claim: bool,
 }
 
 /// The releases of a node that have no final reply yet.
@@ -234,6 +237,7 @@ impl Request {
             id: request.id,
             deadline: request.deadline,
             role: request.role,
+            is_abandoned: request.is_abandoned,
             token: request.token,
             ttl: request.ttl,
             ..self
@@ -280,6 +284,15 @@ impl Request {
 
     pub(crate) fn is_read(&self) -> bool {
         self.kind == RequestKind::Read
+    }
+
+    /// Whether the request must write to succeed. A claim writes nothing if it finds no item.
+    pub(crate) fn is_write(&self) -> bool {
+        match self.role {
+            Role::Acquire => !self.is_claim(),
+            Role::Extend | Role::Release => true,
+            Role::Other => self.description.is_replicated,
+        }
     }
 
     pub(crate) fn set_holder(&mut self, holder: Option<Arc<HolderInfo>>) {
@@ -360,6 +373,22 @@ impl Request {
         delete
     }
 
+    /// Returns this release for a write at `now`. With its first ttl, a delayed release would keep
+    /// the key beyond the end of `hold_at_least`.
+    pub(crate) fn to_release_at(&self, now: Instant) -> Self {
+        let Some(delayed) = self.delayed() else {
+            return self.clone();
+        };
+
+        match delayed.ttl(now) {
+            Some(left) => Self {
+                ttl: Some(left),
+                ..self.clone()
+            },
+            None => self.to_delete(),
+        }
+    }
+
     /// Returns a request that changes nothing, and needs no permission that the caller of this one
     /// does not need.
     pub(crate) fn to_probe(&self) -> Self {
@@ -435,6 +464,7 @@ impl Request {
         Some(OpenRelease {
             token: self.token_of(Role::Release)?,
             is_abandoned: self.is_abandoned,
+            ends_claim: self.is_script(),
         })
     }
 

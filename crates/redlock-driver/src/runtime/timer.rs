@@ -16,7 +16,8 @@ use super::{NotRunning, Runtime, fork, timeout};
 
 /// Calls each target at its deadline, and delivers the events for which no caller waits.
 ///
-/// If the runtime stops, no lease on it can be renewed or released, so all of them end.
+/// If the runtime stops, no lease on it can be renewed, so all of them are lost. They stay
+/// registered until they are released, so that closing the manager finds them.
 pub(crate) struct TimerDriver<R> {
     runtime: R,
     /// Identifies the runtime, if that is possible.
@@ -41,6 +42,9 @@ pub(crate) trait TimerTarget: Send + Sync {
 
     /// The runtime has stopped.
     fn on_runtime_stopped(self: Arc<Self>);
+
+    /// Its manager is closed, and waits for no more replies.
+    fn on_closed(self: Arc<Self>);
 }
 
 /// What the leases share with the task.
@@ -128,12 +132,17 @@ impl<R: Runtime> TimerDriver<R> {
     }
 
     /// Has [`TimerTarget::on_runtime`] called within a task of the runtime: at once if that is
-    /// here.
+    /// here. If the runtime has stopped, it is called at once too.
     pub(crate) fn run_here(&self, target: Arc<dyn TimerTarget>) {
         if self.is_here() {
             return target.on_runtime();
         }
         let mut state = lock(&self.state);
+        if !state.has_task {
+            drop(state);
+            return target.on_runtime();
+        }
+
         state.calls.push(target);
         wake(state);
     }
@@ -292,15 +301,17 @@ struct DriverGuard<R: Runtime>(Option<Arc<TimerDriver<R>>>);
 impl<R: Runtime> Drop for DriverGuard<R> {
     fn drop(&mut self) {
         let Some(driver) = self.0.take() else { return };
-        let targets = {
-            let mut state = lock(&driver.state);
-            // There may be a runtime again for targets that come later.
-            state.has_task = false;
-            state.deadlines.targets()
-        };
+        let mut state = lock(&driver.state);
+        // There may be a runtime again for targets that come later.
+        state.has_task = false;
+        let calls = std::mem::take(&mut state.calls);
+        let targets = state.deadlines.targets();
+        drop(state);
+
         targets
             .into_iter()
             .for_each(TimerTarget::on_runtime_stopped);
+        calls.into_iter().for_each(TimerTarget::on_runtime);
     }
 }
 

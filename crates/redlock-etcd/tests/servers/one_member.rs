@@ -164,3 +164,20 @@ async fn restart_guard_is_accepted() {
         .await
         .unwrap();
 }
+
+#[test]
+fn close_releases_the_leases_of_a_stopped_runtime() {
+    let servers = EtcdCluster::start(1);
+    let manager = manager(&servers, patient());
+    let [main, worker] = [(); 2].map(|()| tokio::runtime::Runtime::new().unwrap());
+    let keys = ["a", "b"];
+    let stored = || keys.map(|key| main.block_on(crate::time_left(&servers, key)).is_some());
+
+    let [dropped, _owned] = keys.map(|key| worker.block_on(manager.lock(key).acquire()).unwrap());
+    drop(worker);
+    assert_eq!(stored(), [true, true]);
+
+    drop(dropped);
+    main.block_on(manager.close());
+    assert_eq!(stored(), [false, false]);
+}

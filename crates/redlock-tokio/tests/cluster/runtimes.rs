@@ -63,3 +63,15 @@ fn runtime_that_is_not_driven_holds_up_no_other() {
         runtime().block_on(cycle(manager, "a".to_owned()));
     });
 }
+
+#[test]
+fn close_releases_the_leases_of_a_stopped_runtime() {
+    with_each_deployment(|manager| {
+        let worker = runtime();
+        let acquire = |name| worker.block_on(manager.lock(name).acquire()).unwrap();
+        let [dropped, forgotten] = ["a", "b"].map(acquire);
+
+        drop((worker, dropped));
+        std::mem::forget(forgotten);
+    });
+}

@@ -47,6 +47,17 @@ impl LeaseMachine {
         })
     }
 
+    /// Ends a held lease with [`LossReason::Closed`], and deletes nothing before it is released or
+    /// abandoned. For a driver whose runtime has stopped, and not part of the API.
+    #[doc(hidden)]
+    pub fn stop_holding(&mut self, now: Instant) {
+        self.input(now, |machine| {
+            if matches!(machine.phase, Phase::Held(_)) {
+                machine.lose(LossReason::Closed);
+            }
+        });
+    }
+
     /// Gives up the lease or the acquire, for a caller that has gone away.
     ///
     /// An acquire ends as cancelled, and a lease with [`Event::Lost`] and [`LossReason::Closed`].

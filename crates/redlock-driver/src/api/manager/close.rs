@@ -1,13 +1,16 @@
 //! Waits for the releases of a manager that is being closed, and counts those that it gives up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use redlock_core::quorum;
+use tracing::warn;
 
 use crate::lease::Context;
+use crate::log_target;
 use crate::node::Node;
 use crate::request::OpenRelease;
 use crate::runtime::{Runtime, timeout};
@@ -80,13 +83,44 @@ pub(super) fn all_nodes<R>(contexts: &[Arc<Context<R>>]) -> impl Iterator<Item =
     contexts.iter().flat_map(|context| context.nodes.iter())
 }
 
+/// Sends the releases that stopped runtimes have left to the nodes of a manager.
+pub(super) async fn send_leftover_releases<R: Runtime>(own: &Context<R>, timeout: Duration) {
+    let sent = own
+        .nodes
+        .iter()
+        .map(|node| node.send_leftover_releases(&own.runtime, timeout));
+    join_all(sent).await;
+}
+
+/// Counts and logs the releases that are given up. `contexts` are `own` and those of its queues.
+pub(super) fn give_up_releases<R>(own: &Context<R>, contexts: &[Arc<Context<R>>]) {
+    let leases = count_unreleased(&own.nodes);
+    let claims = all_nodes(contexts)
+        .flat_map(open_at)
+        .filter(|release| release.is_abandoned && release.ends_claim);
+    let claims = claims.collect::<BTreeSet<_>>().len();
+
+    // Otherwise a second `close` would count them again.
+    for leftovers in own.nodes.iter().filter_map(Node::leftover_releases) {
+        leftovers.clear();
+    }
+
+    own.counters.count_unreleased(leases, claims);
+    if leases + claims > 0 {
+        warn!(
+            target: log_target::LEASE, leases, claims,
+            "not known to be released at close: they expire with their ttl"
+        );
+    }
+}
+
 /// Counts the leases that were dropped (are *abandoned*), and whose release no majority has
 /// confirmed. A lease whose holder calls `release` is counted when that call fails.
-pub(crate) fn count_unreleased(nodes: &[Node]) -> usize {
+fn count_unreleased(nodes: &[Node]) -> usize {
     let mut unconfirmed = BTreeMap::<_, usize>::new();
     for node in nodes {
         for release in open_at(node) {
-            if release.is_abandoned {
+            if release.is_abandoned && !release.ends_claim {
                 *unconfirmed.entry(release.token).or_default() += 1;
             }
         }

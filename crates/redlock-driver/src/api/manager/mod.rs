@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::FutureExt as _;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use redlock_core::{Config, ConfigError, Error, Event, LeaseSpec};
 
 use crate::api::holder::{Holder, HolderReader, HolderWatch};
@@ -354,7 +354,9 @@ impl<R: Runtime> Manager<R> {
     /// operation timeout after the last confirmation, and after at most one second for leases on a
     /// node that is down. While sentinels replace the primary, it waits for the new one, for up to
     /// 15 seconds and one operation timeout. Keys that are not deleted by then expire with their
-    /// ttl. On Redis, their leases count in [`Stats::not_released`].
+    /// ttl. On Redis, their leases count in [`Stats::not_released`], and a warning is logged.
+    ///
+    /// It may run on any runtime, and also releases the leases of runtimes that have stopped.
     ///
     /// Leases that are still held are lost with
     /// [`LossReason::Closed`](redlock_core::LossReason::Closed). Acquires that have begun to ask
@@ -397,15 +399,14 @@ impl<R: Runtime> Manager<R> {
         let own = Arc::clone(&self.inner.context);
         let to_stop = contexts.clone();
         let stop_all = OnDrop::new(move || {
-            own.counters
-                .count_unreleased(close::count_unreleased(&own.nodes));
+            close::give_up_releases(&own, &to_stop);
             for context in &to_stop {
                 stop(context);
             }
         });
 
         let runtime = self.runtime().clone();
-        let events = Arc::clone(&self.inner.context.events);
+        let own = Arc::clone(&self.inner.context);
         let (sender, closed) = oneshot::channel();
         let finish = async move {
             let settled = async {
@@ -417,8 +418,11 @@ impl<R: Runtime> Manager<R> {
                 }
 
                 // In this order: the last deletes are known when the last lease has ended.
-                join_all(idle).await;
+                join(join_all(idle), close::send_leftover_releases(&own, limit)).await;
                 join_all(nodes.iter().map(Node::settled)).await;
+                // Another runtime may have stopped meanwhile.
+                close::send_leftover_releases(&own, limit).await;
+
                 // The managers also give up their places in the lines of those that wait for a key.
                 join_all(lines.iter().map(|lines| lines.left(&runtime))).await;
             };
@@ -426,7 +430,7 @@ impl<R: Runtime> Manager<R> {
             drop(stop_all);
 
             // The caller may be the `drop` of a blocking manager, so this task calls the listener.
-            events.flush().await;
+            own.events.flush().await;
             // The caller may have stopped waiting.
             let _ = sender.send(());
         };

@@ -136,6 +136,16 @@ impl<S: ClaimScripts> SendAsScript for ClaimSender<S> {
     fn cancel(&self, request: RequestId) {
         self.node.cancel(request);
     }
+
+    fn keep_release(&self, release: &Request) {
+        if let Some((call, _)) = self.call_for(release) {
+            self.node.keep_release(call.request.in_place_of(release));
+        }
+    }
+
+    fn node(&self) -> &Node {
+        &self.node
+    }
 }
 
 /// Counts and converts the reply to one call.

@@ -256,7 +256,10 @@ impl Counters {
         }
     }
 
-    pub(crate) fn count_unreleased(&self, leases: usize) {
+    pub(crate) fn count_unreleased(&self, leases: usize, claims: usize) {
+        self.queues
+            .errors
+            .fetch_add(claims as u64, Ordering::Relaxed);
         self.not_released
             .fetch_add(leases as u64, Ordering::Relaxed);
     }

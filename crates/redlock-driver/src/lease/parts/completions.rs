@@ -173,22 +173,25 @@ impl Completions {
     /// Ends all operations without a result. Returns the notifications for their futures and for
     /// the signal of a loss, which the caller sends outside the lock.
     pub(crate) fn cancel_all(&mut self) -> [Option<Notification>; 4] {
-        let cancel = |completion: &mut Completion| {
-            let Completion::Pending(waker) = completion else {
-                return None;
-            };
-            let waker = waker.take();
-            *completion = Completion::None;
-            Some(Notification::Completed(waker))
-        };
-
         self.loss_receiver = None;
         [
-            cancel(&mut self.acquire),
-            cancel(&mut self.extend),
-            cancel(&mut self.release),
+            self.cancel(Operation::Acquire),
+            self.cancel(Operation::Extend),
+            self.cancel(Operation::Release),
             self.cancel_loss_signal(),
         ]
+    }
+
+    /// Ends an operation without a result, if it is pending.
+    #[inline]
+    pub(crate) fn cancel(&mut self, operation: Operation) -> Option<Notification> {
+        let completion = self.completion(operation);
+        let Completion::Pending(waker) = completion else {
+            return None;
+        };
+        let waker = waker.take();
+        *completion = Completion::None;
+        Some(Notification::Completed(waker))
     }
 
     const fn completion(&mut self, operation: Operation) -> &mut Completion {

@@ -8,10 +8,10 @@ use redlock_core::{Cause, CauseKind, Fault, Instant};
 
 use super::Backend;
 use super::tasks::ReplyFuture;
+use crate::node::Node;
 use crate::request::{NodeState, ReplySink, Request, RequestId, SendOptions};
 
-/// Sends the requests of a lease as scripts of a queue. [`Node`](crate::Node) documents the
-/// methods.
+/// Sends the requests of a lease as scripts of a queue. [`Node`] documents the methods.
 pub(crate) trait SendAsScript: Send + Sync {
     fn send(
         &self,
@@ -21,6 +21,11 @@ pub(crate) trait SendAsScript: Send + Sync {
     ) -> Result<RequestId, Box<Request>>;
 
     fn cancel(&self, request: RequestId);
+
+    fn keep_release(&self, release: &Request);
+
+    /// Returns the node of the queue.
+    fn node(&self) -> &Node;
 }
 
 /// Connections, timeouts and health belong to the node of the queue.
@@ -47,6 +52,10 @@ impl Backend for Arc<dyn SendAsScript> {
     }
 
     fn handle_timeout(&self) {}
+
+    fn as_claims(&self) -> Option<&dyn SendAsScript> {
+        Some(&**self)
+    }
 
     fn health(&self, _: Instant) -> (NodeState, Option<Arc<str>>) {
         (NodeState::Unused, None)

@@ -36,7 +36,8 @@ pub(super) use self::user_transport::UserTransport;
 use crate::redis::Trackers;
 use crate::redis::socket::AnyConnection;
 use crate::request::{
-    HealthTracker, KeyWatch, NodeState, OpenReleases, ReplySink, Request, RequestId, SendOptions,
+    HealthTracker, KeyWatch, LeftoverReleases, NodeState, OpenReleases, ReplySink, Request,
+    RequestId, SendOptions,
 };
 use crate::runtime::AnyRuntime;
 
@@ -96,6 +97,11 @@ pub(super) trait Backend: Send + Sync {
     }
 
     fn close(&self) {}
+
+    /// Returns the sender of the scripts, if the leases of this node are claims of a queue.
+    fn as_claims(&self) -> Option<&dyn SendAsScript> {
+        None
+    }
 }
 
 /// The name of each primary, and a future that connects to it.
@@ -110,6 +116,8 @@ pub(super) struct BackendOptions {
     /// How many replicas must confirm a write.
     pub(super) replicas: u32,
     pub(super) health: SharedHealth,
+    /// Shared with the queues of the manager, whose handles may be dropped before it is closed.
+    pub(super) leftovers: Arc<LeftoverReleases>,
 }
 
 /// What the back ends of a manager and of its queues know of their node together. Each kind uses

@@ -76,6 +76,7 @@ impl<C: Connect> Managed<C> {
             restart_guard: options.restart_guard,
             replicas: options.replicas,
             health: Arc::clone(&health.server),
+            leftovers: Arc::clone(&options.leftovers),
         };
 
         match endpoint {

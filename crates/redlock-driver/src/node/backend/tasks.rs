@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::future::{AbortHandle, Abortable, BoxFuture};
-use redlock_core::{Fault, Instant, Quarantine, Reply};
+use redlock_core::{CommandId, Fault, Instant, Problem, Quarantine, Reply};
 
 use super::BackendOptions;
 use super::health::Observer;
-use crate::request::{NodeState, ReplySink, Request, RequestId, SendOptions};
+use crate::request::{
+    LeftoverReleases, NodeState, ReplySink, Request, RequestId, Role, SendOptions,
+};
 use crate::runtime::{AnyRuntime, Runtime, fork, lock};
 
 /// Runs each request in a task of its own, on the runtime of the caller.
@@ -21,6 +23,7 @@ pub(super) struct RequestTasks {
     runtime: Option<AnyRuntime>,
     tasks: Arc<Mutex<Tasks>>,
     observer: Option<Arc<Observer>>,
+    leftovers: Arc<LeftoverReleases>,
 }
 
 /// What decides the order in which requests arrive at the server.
@@ -58,6 +61,7 @@ impl RequestTasks {
             runtime: options.runtime.clone(),
             tasks: Arc::default(),
             observer: options.health.observer.clone(),
+            leftovers: Arc::clone(&options.leftovers),
         }
     }
 
@@ -116,17 +120,19 @@ impl RequestTasks {
         }
         let number = lock(&self.tasks).insert(abort);
 
-        let id = request.id;
         let reply = self.send_observed(&request, Some(now), options.reply_timeout, start);
-        let tasks = Arc::clone(&self.tasks);
-        let clock = runtime.clone();
+        let running = RunningRequest {
+            number,
+            id: request.id,
+            release: (request.role == Role::Release).then_some(request),
+            sink: Some(sink),
+            runtime: runtime.clone(),
+            tasks: Arc::clone(&self.tasks),
+            leftovers: Arc::clone(&self.leftovers),
+        };
         let mut call: BoxFuture<'static, ()> = Box::pin(async move {
             let reply = reply.await;
-            // A request that was cancelled has no entry.
-            let entry = lock(&tasks).running.remove(&number);
-            if entry.is_some() {
-                sink.on_reply(clock.now(), id, reply);
-            }
+            running.finish(reply);
         });
 
         // Tasks start in any order, so the first poll happens here. The task then polls again, with
@@ -138,7 +144,7 @@ impl RequestTasks {
             }
         }
 
-        // If the runtime stops, the task is dropped, and the lease ends.
+        // If the runtime stops, the call is dropped, which fails the request.
         let _ = sender.send(call);
         Ok(RequestId(number))
     }
@@ -174,6 +180,49 @@ impl RequestTasks {
         let task = lock(&self.tasks).running.remove(&request.0);
         if let Some(task) = task {
             task.abort();
+        }
+    }
+}
+
+/// A request in its task. If the runtime drops the task, the request fails.
+struct RunningRequest {
+    number: u64,
+    id: CommandId,
+    /// The request itself, if it is a release.
+    release: Option<Request>,
+    sink: Option<Arc<dyn ReplySink>>,
+    runtime: AnyRuntime,
+    tasks: Arc<Mutex<Tasks>>,
+    leftovers: Arc<LeftoverReleases>,
+}
+
+impl RunningRequest {
+    fn finish(mut self, reply: Result<Reply, Fault>) {
+        if let Some(sink) = self.take_sink() {
+            sink.on_reply(self.runtime.now(), self.id, reply);
+        }
+    }
+
+    /// Ends the request. Returns `None` if it has ended before, or was cancelled.
+    fn take_sink(&mut self) -> Option<Arc<dyn ReplySink>> {
+        let sink = self.sink.take()?;
+        let entry = lock(&self.tasks).running.remove(&self.number);
+        entry.map(|_| sink)
+    }
+}
+
+impl Drop for RunningRequest {
+    fn drop(&mut self) {
+        let Some(sink) = self.take_sink() else { return };
+        if let Some(release) = self.release.take() {
+            self.leftovers.add(release);
+        }
+
+        // If a user's transport has panicked, the request runs into its timeout. A reply could call
+        // the transport again, and a second panic would abort the process.
+        if !std::thread::panicking() {
+            let fault = Fault::Unknown(Problem::NoRuntime.cause());
+            sink.on_reply(self.runtime.now(), self.id, Err(fault));
         }
     }
 }

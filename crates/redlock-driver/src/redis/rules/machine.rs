@@ -243,19 +243,30 @@ impl<S> NodeMachine<S> {
 
     /// Returns the releases that have no final reply, once for each connection that they are on.
     pub(crate) fn open_releases(&self) -> OpenReleases {
-        let written = self.connections.entries();
-        let open = written
-            .chain(self.leaving())
-            .chain(self.waiting.entries())
-            .chain(self.releases.entries())
-            .chain(self.held())
-            .filter(|entry| entry.is_open_release())
-            .filter_map(|entry| entry.request.to_open_release());
+        let open = self
+            .unconfirmed_releases()
+            .filter_map(Request::to_open_release);
 
         OpenReleases {
             open: open.collect(),
             confirmed: self.releases.confirmed(),
         }
+    }
+
+    /// Returns the requests of the [open releases](Self::open_releases).
+    pub(crate) fn unconfirmed_releases(&self) -> impl Iterator<Item = &Request> {
+        let written = self.connections.entries();
+        written
+            .chain(self.leaving())
+            .chain(self.waiting.entries())
+            .chain(self.releases.entries())
+            .chain(self.held())
+            .filter(|entry| entry.is_open_release())
+            .map(|entry| &entry.request)
+    }
+
+    pub(crate) fn current_connection(&self) -> Option<&Pipeline<S>> {
+        self.connections.current()
     }
 
     /// Returns whether the node is down, or has been and has not replied since. A server that
@@ -527,6 +538,7 @@ impl<S> NodeMachine<S> {
             && let Some(answer) = connection.next_answer(replies, self.waiting.entries())
         {
             if shows_health && let Ok(reply) = answer.reply() {
+                self.backoff.on_reply(&answer.entry().request, reply);
                 self.on_server_reply(now, reply);
             }
 
@@ -543,7 +555,6 @@ impl<S> NodeMachine<S> {
     /// Takes what a reply on the current connection says about the server.
     #[inline]
     fn on_server_reply(&mut self, now: Instant, reply: &Reply) {
-        self.backoff.on_reply(reply);
         self.health.expect_no_reply();
 
         // A fallback grants no leases, so its node stays down.

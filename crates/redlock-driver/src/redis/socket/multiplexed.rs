@@ -268,4 +268,12 @@ impl Connection for AdapterConnection {
             Self::Client(connection) => Either::Right(Box::pin(connection.call_all(commands))),
         }
     }
+
+    fn write_without_runtime(&self, commands: PackedPipeline) {
+        match self {
+            Self::Stream(connection) => connection.write_without_runtime(commands),
+            // It writes in a task, which has ended with the runtime.
+            Self::Client(_) => {}
+        }
+    }
 }

@@ -2,8 +2,10 @@
 
 use std::fmt;
 use std::future::Future;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use redis::PushInfo;
 
@@ -129,6 +131,15 @@ pub trait Connection: Clone + Send + Sync + 'static {
                 .map(|reply| reply.or_else(server_error))
                 .collect()
         }
+    }
+
+    /// Writes commands if that needs no wait, although the runtime of the connection has stopped.
+    /// No call may follow. Not part of the API.
+    #[doc(hidden)]
+    fn write_without_runtime(&self, commands: PackedPipeline) {
+        // A connection may panic if it makes a timer without a runtime, and the caller is a `drop`.
+        let call = AssertUnwindSafe(async { self.call_all(commands).await });
+        let _ = call.catch_unwind().now_or_never();
     }
 }
 

@@ -15,7 +15,7 @@ use crate::redis::rules::NodeMachine;
 use crate::redis::rules::pipeline::Entry;
 use crate::redis::socket::Connect;
 use crate::request::{
-    HealthTracker, KeyWatch, OpenReleases, ReplySink, Request, RequestId, SendOptions,
+    HealthTracker, KeyWatch, OpenReleases, ReplySink, Request, RequestId, Role, SendOptions,
 };
 use crate::runtime::{OnDrop, lock, timeout};
 
@@ -42,7 +42,7 @@ impl<R: Connect> ManagedConnection<R> {
     }
 
     /// Sends a request, whose reply goes to `sink`. Returns the request if there is no task, and no
-    /// runtime here.
+    /// runtime here. An urgent release may have been written all the same.
     pub(crate) fn send(
         &self,
         now: Instant,
@@ -54,6 +54,13 @@ impl<R: Connect> ManagedConnection<R> {
         if state.lacks_task() {
             state = node_task::start(&self.0, state);
             if state.task.is_none() {
+                let last_connection = state.last_connection.clone();
+                drop(state);
+
+                let is_urgent_release = options.urgent && request.role == Role::Release;
+                if is_urgent_release && let Some(connection) = last_connection {
+                    connection.write(now, &request);
+                }
                 return Err(request.into());
             }
         }
@@ -163,6 +170,10 @@ impl<R: Connect> ManagedConnection<R> {
     pub(crate) fn close(&self) {
         self.0.tracking.close();
         self.0.input(NodeMachine::close);
+
+        // Dropping a connection may run foreign code, so that happens outside the lock.
+        let last_connection = self.0.lock().last_connection.take();
+        drop(last_connection);
     }
 
     /// Ends when no release has to be sent again, or when the node has been failing for
@@ -247,7 +258,7 @@ impl<R: Connect> ManagedConnection<R> {
     ) -> Arc<Self> {
         let options = ManagedOptions {
             health,
-            ..self.0.options
+            ..self.0.options.clone()
         };
         let shard = Some(ShardLink { router, last_id });
         let shared = Shared::new(self.0.runtime.clone(), endpoint, name, options, shard);

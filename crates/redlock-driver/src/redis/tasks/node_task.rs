@@ -19,6 +19,7 @@ use redlock_core::{Cause, ErrorClass, Instant, Problem};
 use tracing::{debug, warn};
 
 use super::dial::{self, Dialled};
+use super::last_connection::LastConnection;
 use super::replies::{BatchCall, WakeBudget, next_ended};
 use super::shared::{Locked, Shared, Sink, deliver};
 use super::task_state::{Open, TaskState};
@@ -312,7 +313,9 @@ impl<R: Connect> NodeTask<R> {
         ) {
             state.machine.report_connected(now);
         }
+        let last_connection = state.last_connection.take();
         Shared::<R>::unlock(state, now);
+        drop(last_connection);
         debug!(target: log_target::CONNECTIONS, %node, generation, "connected");
 
         let uptime_from = asks_uptime.then(|| open.connection.clone());
@@ -397,12 +400,35 @@ impl<R: Connect> Drop for NodeTask<R> {
         let now = self.shared.runtime.now();
         let mut state = self.shared.lock();
         let task = state.task.take();
+
+        let mut replaced = None;
+        if let Some(current) = state.machine.current_connection()
+            && let Some(task) = &task
+            && let Some(open) = task.connection(current.generation())
+        {
+            let last = LastConnection::new(open.connection.clone(), current.capabilities());
+            replaced = state.last_connection.replace(Arc::new(last));
+        }
+        let last_connection = state.last_connection.clone();
+
+        // Under the lock, so that `close` on another runtime finds each release in one of the two
+        // places.
+        let releases: Vec<_> = state.machine.unconfirmed_releases().cloned().collect();
+        for release in &releases {
+            self.shared.options.leftovers.add(release.clone());
+        }
         state.machine.stop(now, &no_runtime());
         state.machine.take_replies(&mut self.replies);
         drop(state);
 
+        if let Some(connection) = last_connection {
+            for release in &releases {
+                connection.write(now, release);
+            }
+        }
+
         // Dropping connections and delivering replies may run foreign code.
-        drop(task);
+        drop((task, replaced));
         for reply in mem::take(&mut self.replies) {
             deliver(now, reply);
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Instant};
 
+use super::last_connection::LastConnection;
 use super::replies::BatchCall;
 use super::task_state::TaskState;
 use crate::redis::endpoint::Endpoint;
@@ -15,7 +16,7 @@ use crate::redis::rules::pipeline::{Batch, CallResult, Delivery};
 use crate::redis::rules::{MachineOptions, NodeMachine, ServerKind};
 use crate::redis::socket::{Connect, Connection as _};
 use crate::redis::tracking::TrackingConnection;
-use crate::request::{HealthTracker, ReplySink};
+use crate::request::{HealthTracker, LeftoverReleases, ReplySink};
 use crate::runtime::lock;
 
 /// The settings of a node whose connections the driver opens.
@@ -25,6 +26,7 @@ pub(crate) struct ManagedOptions {
     /// How many replicas must confirm a write.
     pub(crate) replicas: u32,
     pub(crate) health: Arc<HealthTracker>,
+    pub(crate) leftovers: Arc<LeftoverReleases>,
 }
 
 pub(super) struct Shared<R: Connect> {
@@ -59,6 +61,8 @@ pub(super) struct ManagedState<C> {
     pub(super) is_dropped: bool,
     /// `None` while there is no task.
     pub(super) task: Option<TaskState<C>>,
+    /// Set from the stop of a runtime until the node connects again or is closed.
+    pub(super) last_connection: Option<Arc<LastConnection<C>>>,
 }
 
 pub(super) type Sink = Arc<dyn ReplySink>;
@@ -97,6 +101,7 @@ impl<R: Connect> Shared<R> {
             machine,
             is_dropped: false,
             task: None,
+            last_connection: None,
         });
         Self {
             runtime,

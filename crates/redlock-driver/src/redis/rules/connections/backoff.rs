@@ -8,6 +8,7 @@ use crate::redis::connect::backoff;
 use crate::redis::rules::jitter::Jitter;
 use crate::redis::rules::outbox::{Outbox, Output};
 use crate::redis::rules::pipeline::Mode;
+use crate::request::Request;
 
 /// The failures of a node in a row.
 ///
@@ -16,8 +17,10 @@ use crate::redis::rules::pipeline::Mode;
 pub(crate) struct DialBackoff {
     /// Failed dials, and connections without any reply, since the last reply.
     failures: u32,
-    /// Dials because of an error reply, since the last write.
+    /// Dials because of an error reply, since the last reply that shows its cause to be gone.
     redials: u32,
+    /// The class of the error that has caused the last of them.
+    redial_cause: Option<ErrorClass>,
 }
 
 impl DialBackoff {
@@ -28,8 +31,13 @@ impl DialBackoff {
 
     /// Takes a reply on the current connection.
     #[inline]
-    pub(crate) const fn on_reply(&mut self, reply: &Reply) {
+    pub(crate) fn on_reply(&mut self, request: &Request, reply: &Reply) {
         self.forget_failures();
+
+        // A replica replies to a read as a primary does.
+        if self.redial_cause == Some(ErrorClass::Replica) && !request.is_write() {
+            return;
+        }
 
         // 0 does not count, because a replica replies it too when a script finds nothing to write.
         let is_from_primary = matches!(
@@ -70,6 +78,7 @@ impl DialBackoff {
 
         let pause = jitter.draw_pause(self.redials, backoff::NEEDED);
         self.redials = self.redials.saturating_add(1);
+        self.redial_cause = Some(class);
         out.push(Output::Redial {
             class,
             count: self.redials,
@@ -103,7 +112,17 @@ impl DialBackoff {
 
 #[cfg(test)]
 mod tests {
+    use redlock_core::Instant;
+
     use super::*;
+
+    fn read() -> Request {
+        Request::read("a".into(), Instant::EPOCH)
+    }
+
+    fn write() -> Request {
+        read().to_delete()
+    }
 
     fn redial(backoff: &mut DialBackoff, code: &str) -> Option<Duration> {
         let error = ServerError::new(code, "");
@@ -116,7 +135,7 @@ mod tests {
         backoff.on_failure();
         assert_eq!(backoff.mode(), Mode::Trial);
 
-        backoff.on_reply(&Reply::Int(0));
+        backoff.on_reply(&write(), &Reply::Int(0));
         assert_eq!(backoff.mode(), Mode::Batches);
     }
 
@@ -130,13 +149,28 @@ mod tests {
     }
 
     #[test]
+    fn reply_to_a_read_shows_a_login_but_no_primary() {
+        for (code, still_refuses) in [("READONLY", true), ("NOAUTH", false)] {
+            let backoff = &mut DialBackoff::default();
+            redial(backoff, code);
+
+            backoff.on_reply(&read(), &Reply::Nil);
+            backoff.on_reply(
+                &Request::time_left("a".into(), Instant::EPOCH),
+                &Reply::Int(9),
+            );
+            assert_eq!(backoff.refuses_writes(), still_refuses, "{code}");
+        }
+    }
+
+    #[test]
     fn zero_does_not_show_that_the_server_takes_writes() {
         let backoff = &mut DialBackoff::default();
         redial(backoff, "READONLY");
 
-        backoff.on_reply(&Reply::Int(0));
+        backoff.on_reply(&write(), &Reply::Int(0));
         assert!(backoff.refuses_writes());
-        backoff.on_reply(&Reply::Int(1));
+        backoff.on_reply(&write(), &Reply::Int(1));
         assert!(!backoff.refuses_writes());
     }
 }

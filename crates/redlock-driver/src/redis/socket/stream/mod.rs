@@ -15,7 +15,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::{fmt, io};
 
 use futures_util::TryFutureExt as _;
@@ -74,6 +74,14 @@ impl Connection for StreamConnection {
         commands: PackedPipeline,
     ) -> impl Future<Output = RedisResult<Vec<Value>>> + Send + 'static {
         StreamCall::new(self, commands)
+    }
+
+    fn write_without_runtime(&self, commands: PackedPipeline) {
+        // A call would read first, which fails without the runtime.
+        if let Some(stream) = self.0.get() {
+            let cx = &mut Context::from_waker(Waker::noop());
+            stream.write(lock(&stream.writing), commands.as_bytes(), cx);
+        }
     }
 }
 

@@ -298,7 +298,7 @@ async fn broken_connection_leaves_a_batch_unknown() {
 }
 
 #[test]
-fn connection_is_closed_when_its_runtime_stops() {
+fn requests_fail_when_their_runtime_stops_and_close_drops_its_connection() {
     let runtime = paused();
     let rig = runtime.block_on(async {
         let rig = Rig::new([]).await;
@@ -308,6 +308,8 @@ fn connection_is_closed_when_its_runtime_stops() {
     });
     drop(runtime);
     assert!(matches!(&*rig.replies(), [(1, Err(Fault::Unknown(_)))]));
+
+    rig.connection.close();
     assert_eq!(rig.server.dropped(), 1);
 }
 

@@ -1,0 +1,47 @@
+//! Keeps the releases that stopped runtimes have left unconfirmed, until `close` sends them.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use super::{Request, Role};
+use crate::runtime::lock;
+
+/// The releases for one node that no runtime sends or repeats. Each may have been executed.
+#[derive(Default)]
+pub(crate) struct LeftoverReleases(Mutex<NumberedReleases>);
+
+#[derive(Default)]
+struct NumberedReleases {
+    by_number: BTreeMap<u64, Request>,
+    next_number: u64,
+}
+
+impl LeftoverReleases {
+    /// Adds a release. If there are too many, the key of the oldest is left to expire.
+    pub(crate) fn add(&self, release: Request) {
+        debug_assert_eq!(release.role, Role::Release);
+        let releases = &mut *lock(&self.0);
+        releases.by_number.insert(releases.next_number, release);
+        releases.next_number += 1;
+
+        if releases.by_number.len() > MAX_RELEASES {
+            releases.by_number.pop_first();
+        }
+    }
+
+    /// Returns all releases, by their numbers.
+    pub(crate) fn all(&self) -> BTreeMap<u64, Request> {
+        lock(&self.0).by_number.clone()
+    }
+
+    pub(crate) fn remove(&self, number: u64) {
+        lock(&self.0).by_number.remove(&number);
+    }
+
+    pub(crate) fn clear(&self) {
+        lock(&self.0).by_number.clear();
+    }
+}
+
+/// Bounds the memory of a program that starts many runtimes, and never closes its manager.
+const MAX_RELEASES: usize = 65_536;
