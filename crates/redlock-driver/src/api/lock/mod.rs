@@ -406,15 +406,16 @@ impl<R: Runtime> Lock<R> {
     /// # fn print_label(_parcel: u8) {}
     /// # async fn example<R: Runtime>(lock: Lock<R>) -> Result<(), Box<dyn std::error::Error>> {
     /// let lease = lock.auto_renew(Renewal::ThirdOfTtl).acquire().await?;
-    /// // The thread owns the lease, and releases it when it ends.
+    /// // The thread owns the lease, so it stays held if this future is dropped.
     /// let printed = tokio::task::spawn_blocking(move || {
     ///     for parcel in 1..=3 {
     ///         lease.check()?;
     ///         print_label(parcel);
     ///     }
-    ///     lease.check()
+    ///     lease.check().map(|()| lease)
     /// });
-    /// printed.await??;
+    /// // Unlike `check`, the release asks the nodes whether they still had the key.
+    /// printed.await??.release().await?;
     /// # Ok(())
     /// # }
     /// ```
