@@ -30,12 +30,13 @@ pub struct Claim<R: Runtime> {
 }
 
 impl<R: Runtime> Claim<R> {
-    pub(crate) const fn new(
+    pub(crate) fn new(
         lease: Lease<R>,
         item: Item,
         queue: Arc<Queue<R>>,
         operation_timeout: Duration,
     ) -> Self {
+        lease.set_logged_item(&item.id);
         Self {
             lease,
             item,

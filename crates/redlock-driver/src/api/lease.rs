@@ -59,6 +59,12 @@ impl<R: Runtime> Lease<R> {
         self.inner.set_in_use(false);
     }
 
+    /// Adds the id of a claim's item to the warnings about the lease. Not part of the API.
+    #[doc(hidden)]
+    pub fn set_logged_item(&self, id: &str) {
+        self.inner.set_logged_item(id);
+    }
+
     /// Whether the lease is held. Reads the clock and needs no network.
     #[must_use]
     pub fn is_valid(&self) -> bool {

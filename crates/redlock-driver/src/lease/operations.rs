@@ -10,6 +10,7 @@ use redlock_core::{Error, FencingToken, Instant, LeaseMachine, LossReason, Patie
 
 use super::inner::LeaseInner;
 use super::observe::histogram::Stopwatch;
+use super::observe::log;
 use super::parts::completions::{LossReceiver, Operation};
 use super::state::LockedLease;
 use crate::runtime::Runtime;
@@ -141,6 +142,15 @@ impl<R: Runtime> LeaseInner<R> {
     /// Counts the time for which the lease is held, although it was acquired as a part of a call.
     pub(crate) fn count_time(&self) {
         self.lock().stopwatch().set_counted();
+    }
+
+    /// Adds the id of a claim's item to the warnings about the lease.
+    pub(crate) fn set_logged_item(&self, id: &str) {
+        if log::is_enabled()
+            && let Some(scope) = self.lock().log_scope()
+        {
+            scope.set_item(id);
+        }
     }
 
     /// Notes whether a caller has the lease. `hold_at_least` applies only then.

@@ -187,11 +187,13 @@ impl<R: Runtime> LeaseInner<R> {
         if !wakes_callers && !is_reported {
             return state;
         }
+        let scope = state.log_scope().cloned();
         drop(state);
 
         // This wakes the callers whose time is over, and that share the result of this acquire.
         drop(effects.last_attempt);
-        context.log(self.spec(), event, effects.time);
+        context.log(self.spec(), event, effects.time, scope.as_deref());
+        drop(scope);
         self.timer().wake_for_events();
         if let Some(notification) = effects.notification {
             notification.send();
@@ -226,6 +228,7 @@ impl<R: Runtime> LeaseInner<R> {
             self.notify_watcher();
         }
         drop(effects.permit);
+        drop(effects.log_scope);
     }
 
     /// Sends a request that had to wait for a task of the runtime. If the node cannot take it here

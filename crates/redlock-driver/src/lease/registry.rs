@@ -8,7 +8,7 @@ use futures_channel::oneshot;
 use redlock_core::{Error, Event, LeaseSpec};
 
 use super::observe::histogram::Stopwatch;
-use super::observe::log;
+use super::observe::log::{self, LogScope};
 use super::observe::refusals::Refusals;
 use super::observe::stats::Counters;
 use crate::node::Node;
@@ -93,13 +93,20 @@ impl<R: Runtime> Context<R> {
         self.counters.count(&event, stopwatch);
         let waited = stopwatch.on_event(now, &event, &self.counters.times);
         self.events.push(spec.resource(), &event);
-        self.log(spec, &event, waited);
+        // This runs in the span of the caller.
+        self.log(spec, &event, waited, None);
     }
 
     /// Logs an event. The caller must hold no lock.
-    pub(super) fn log(&self, spec: &LeaseSpec, event: &Event, time: Option<Duration>) {
+    pub(super) fn log(
+        &self,
+        spec: &LeaseSpec,
+        event: &Event,
+        time: Option<Duration>,
+        scope: Option<&LogScope>,
+    ) {
         if log::is_enabled() {
-            log::event(spec, self.runtime.now(), event, time);
+            log::event(spec, self.runtime.now(), event, time, scope);
         }
     }
 }

@@ -20,7 +20,7 @@ use redlock_core::{
 };
 
 use super::observe::histogram::Stopwatch;
-use super::observe::log::{self, Traced};
+use super::observe::log::{self, LogScope, Traced};
 use super::observe::refusals::Asked;
 use super::observe::reporter::EventReporter;
 use super::parts::awaited::AwaitedResource;
@@ -47,6 +47,8 @@ pub(super) struct LockedLease {
     completions: Completions,
     stopwatch: Stopwatch,
     reporter: EventReporter,
+    /// `None` after the last event, so that a slow clean-up does not keep the caller's span open.
+    log_scope: Option<Arc<LogScope>>,
     commands: LeaseCommands,
     timer_calls: TimerCalls,
     turn: LeaseTurn,
@@ -80,12 +82,15 @@ pub(super) struct OutputEffects {
     pub(super) wakes_wait_task: bool,
     /// To be dropped, which wakes the next caller.
     pub(super) permit: Option<Permit>,
+    /// To be dropped, which may close its span.
+    pub(super) log_scope: Option<Arc<LogScope>>,
 }
 
 /// What is to be ended outside the lock when the lease is settled.
 pub(super) struct SettleEffects {
     pub(super) notifications: [Option<Notification>; 4],
     pub(super) turn: Turn,
+    pub(super) log_scope: Option<Arc<LogScope>>,
     pub(super) in_flight: Vec<InFlight>,
 }
 
@@ -115,6 +120,7 @@ impl LockedLease {
             completions: Completions::default(),
             stopwatch: Stopwatch::STOPPED,
             reporter: EventReporter::default(),
+            log_scope: LogScope::current(),
             commands: LeaseCommands::new(context.nodes.len()),
             timer_calls: TimerCalls::default(),
             turn,
@@ -157,6 +163,10 @@ impl LockedLease {
 
     pub(super) const fn inbox(&mut self) -> &mut WaitInbox {
         &mut self.inbox
+    }
+
+    pub(super) const fn log_scope(&self) -> Option<&Arc<LogScope>> {
+        self.log_scope.as_ref()
     }
 
     pub(super) const fn now(&self) -> Instant {
@@ -548,6 +558,7 @@ impl LockedLease {
             requests_runtime,
             wakes_wait_task,
             permit: self.take_permit_if_done(),
+            log_scope: self.log_scope.take_if(|_| state == LeaseState::Idle),
         }
     }
 
@@ -577,6 +588,7 @@ impl LockedLease {
         SettleEffects {
             notifications: self.completions.cancel_all(),
             turn: self.turn.take_all(),
+            log_scope: self.log_scope.take(),
             in_flight: self.commands.take_in_flight(),
         }
     }

@@ -161,6 +161,8 @@ impl<'a, R: Runtime> WaitTask<'a, R> {
         // A caller without a time limit never gets that error, so the key is logged.
         if never_expires && !self.has_warned {
             self.has_warned = true;
+            let scope = self.lease.lock().log_scope().cloned();
+            let _entered = scope.as_ref().map(|scope| scope.enter());
             warn!(
                 target: log_target::WAITING, resource = &*printable(self.waiter.key()),
                 "waiting for a key that never expires"

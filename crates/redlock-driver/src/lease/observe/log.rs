@@ -1,5 +1,6 @@
 //! Logs what happens to leases with `tracing`. Tokens and credentials are never logged.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use redlock_core::{
@@ -7,9 +8,39 @@ use redlock_core::{
     Reply, printable,
 };
 use tracing::level_filters::LevelFilter;
-use tracing::{debug, info, trace, warn};
+use tracing::span::Entered;
+use tracing::{Span, debug, info, trace, warn};
 
 use crate::log_target;
+
+/// What the events of one lease are logged with, besides its resource.
+pub(crate) struct LogScope {
+    /// The span in which the lease was acquired.
+    span: Span,
+    /// The id of the item, if the lease is a claim.
+    item: OnceLock<Box<str>>,
+}
+
+impl LogScope {
+    /// Takes the current span. Returns `None` if nothing is logged.
+    #[inline]
+    pub(crate) fn current() -> Option<Arc<Self>> {
+        is_enabled().then(|| {
+            Arc::new(Self {
+                span: Span::current(),
+                item: OnceLock::new(),
+            })
+        })
+    }
+
+    pub(crate) fn enter(&self) -> Entered<'_> {
+        self.span.enter()
+    }
+
+    pub(crate) fn set_item(&self, id: &str) {
+        self.item.get_or_init(|| printable(id).into());
+    }
+}
 
 /// The data that are logged with the reply to a command.
 #[derive(Clone, Copy, Debug)]
@@ -42,18 +73,31 @@ pub(crate) fn reply(
 }
 
 /// Whether replies are logged.
+#[inline]
 pub(crate) fn logs_replies() -> bool {
     tracing::enabled!(target: log_target::LEASE, tracing::Level::TRACE)
+        || log::log_enabled!(target: log_target::LEASE, log::Level::Trace)
 }
 
-/// Whether there may be a subscriber.
+/// Whether there may be a subscriber, or a logger that gets events through the feature `log` of
+/// `tracing`.
+#[inline]
 pub(crate) fn is_enabled() -> bool {
-    LevelFilter::current() != LevelFilter::OFF
+    LevelFilter::current() != LevelFilter::OFF || log::max_level() != log::LevelFilter::Off
 }
 
 /// Logs an event of a lease. `time` is how long the caller has waited or held, if that ends with
 /// the event.
-pub(crate) fn event(spec: &LeaseSpec, now: Instant, event: &Event, time: Option<Duration>) {
+pub(crate) fn event(
+    spec: &LeaseSpec,
+    now: Instant,
+    event: &Event,
+    time: Option<Duration>,
+    scope: Option<&LogScope>,
+) {
+    let _entered = scope.map(LogScope::enter);
+    let item = scope.and_then(|scope| scope.item.get()).map(Box::as_ref);
+
     // A field of the log has the name of its variable, and each event uses one of these two.
     let waited_ms = time.map(millis);
     let held_ms = waited_ms;
@@ -94,7 +138,7 @@ pub(crate) fn event(spec: &LeaseSpec, now: Instant, event: &Event, time: Option<
         }
         Event::ExtendFailed(cause) => {
             let cause: redlock_core::Error = cause.clone().into();
-            warn!(target: log_target::LEASE, resource, %cause, "not extended");
+            warn!(target: log_target::LEASE, resource, item, %cause, "not extended");
         }
         Event::Renewed { valid_until } => {
             debug!(
@@ -105,7 +149,7 @@ pub(crate) fn event(spec: &LeaseSpec, now: Instant, event: &Event, time: Option<
         Event::RenewFailed {
             failures, cause, ..
         } => {
-            warn!(target: log_target::LEASE, resource, failures, %cause, "renewal failed");
+            warn!(target: log_target::LEASE, resource, item, failures, %cause, "renewal failed");
         }
         Event::Lost {
             reason: redlock_core::LossReason::Closed,
@@ -113,22 +157,25 @@ pub(crate) fn event(spec: &LeaseSpec, now: Instant, event: &Event, time: Option<
             debug!(target: log_target::LEASE, resource, held_ms, "given up");
         }
         Event::Lost { reason } => {
-            warn!(target: log_target::LEASE, resource, held_ms, %reason, "lost");
+            warn!(target: log_target::LEASE, resource, item, held_ms, %reason, "lost");
         }
         Event::Released(ReleaseOutcome::Released) => {
             debug!(target: log_target::LEASE, resource, held_ms, "released");
         }
         Event::Released(ReleaseOutcome::AlreadyExpired) => {
-            warn!(target: log_target::LEASE, resource, held_ms, "already expired at release");
+            warn!(target: log_target::LEASE, resource, item, held_ms, "already expired at release");
         }
         Event::ReleaseFailed(cause) if spec.config().hold_at_least().is_some() => {
             warn!(
-                target: log_target::LEASE, resource, held_ms, %cause,
+                target: log_target::LEASE, resource, item, held_ms, %cause,
                 "not known to be released: it may be free before hold_at_least is over"
             );
         }
         Event::ReleaseFailed(cause) => {
-            warn!(target: log_target::LEASE, resource, held_ms, %cause, "not known to be released");
+            warn!(
+                target: log_target::LEASE, resource, item, held_ms, %cause,
+                "not known to be released"
+            );
         }
         _ => {}
     }
