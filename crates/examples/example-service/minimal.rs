@@ -12,7 +12,7 @@ async fn ship(
     Path(order): Path<i64>,
 ) -> (StatusCode, &'static str) {
     let lock = manager
-        .lock(format!("lock:orders:{order}"))
+        .lock(format!("lock:{{orders}}:{order}")) // such as lock:{orders}:42
         .auto_renew(Renewal::ThirdOfTtl);
     let shipped = lock
         .run(async |_lease| tokio::time::sleep(Duration::from_secs(5)).await)

@@ -5,6 +5,7 @@
 //! psql $DATABASE_URL -f crates/examples/example-service/schema.sql -c 'INSERT INTO orders (id) VALUES (42)'
 //! LISTEN=127.0.0.1:3000 REDLOCK_NODES=redis://127.0.0.1:6379 cargo run -p example-service
 //! curl -X POST http://127.0.0.1:3000/orders/42/ship
+//! curl -X POST http://127.0.0.1:3000/orders/42/labels
 //! curl http://127.0.0.1:3000/health
 //! curl http://127.0.0.1:3000/metrics
 //! ```
@@ -15,6 +16,7 @@
 
 mod health;
 mod job;
+mod labels;
 mod metrics;
 mod orders;
 
@@ -30,6 +32,7 @@ use redlock_tokio::{Config, ConfigError, Manager};
 use tokio::net::TcpListener;
 use tokio::signal::ctrl_c;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::task::TaskTracker;
 use tracing::{error, info};
 
 async fn serve() -> Result<(), Box<dyn Error>> {
@@ -45,22 +48,30 @@ async fn serve() -> Result<(), Box<dyn Error>> {
     };
     info!("listening on http://{}", listener.local_addr()?);
 
+    let tasks = TaskTracker::new();
     let app = Router::new()
         .route(
             "/orders/{order}/ship",
             post(orders::ship).with_state((manager.clone(), database)),
         )
+        .route(
+            "/orders/{order}/labels",
+            post(labels::print_labels).with_state((manager.clone(), tasks.clone())),
+        )
         .route("/health", get(health::health))
         .route("/metrics", get(metrics::metrics))
         .with_state(manager.clone());
-    tokio::select! {
+    let result = tokio::select! {
         // After a signal, the server accepts no new requests, and waits for the running ones.
-        served = axum::serve(listener, app).with_graceful_shutdown(stop) => served?,
-        failed = job::run(&manager) => failed?,
-    }
-    // Waits until all leases are released, including the job's lease, which `select!` has just dropped.
+        served = axum::serve(listener, app).with_graceful_shutdown(stop) => served.map_err(Box::from),
+        failed = job::run(&manager) => failed.map_err(Box::from),
+    };
+    // Waits for the threads and tasks whose clients have disconnected.
+    tasks.close();
+    tasks.wait().await;
+    // Waits until all leases are released, including the job's lease, which `select!` has dropped.
     manager.close().await;
-    Ok(())
+    result
 }
 
 /// Makes the manager. It connects when it is first used, so the service also starts while Redis is down.

@@ -8,15 +8,13 @@ use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse, Response};
 use deadpool_postgres::{Pool, PoolError, tokio_postgres};
-use redlock_tokio::{Error, Lease, Manager, Renewal, RunError};
+use redlock_tokio::{Error, Lease, Lock, Manager, Renewal, RunError};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-pub(crate) async fn ship(
-    State((manager, database)): State<(Manager, Pool)>,
-    Path(order): Path<i64>,
-) -> Result<String, NotShipped> {
-    let lock = manager
+/// Returns the lock that all handlers take for an order.
+pub(crate) fn lock_of(manager: &Manager, order: i64) -> Lock {
+    manager
         .lock(format!("lock:{{orders}}:{order}")) // such as lock:{orders}:42
         .shared_fencing("lock:{orders}:fence")
         .auto_renew(Renewal::ThirdOfTtl)
@@ -24,8 +22,14 @@ pub(crate) async fn ship(
             settings
                 .fencing_by_clock(true)
                 .max_hold(Duration::from_secs(60))
-        });
-    match lock
+        })
+}
+
+pub(crate) async fn ship(
+    State((manager, database)): State<(Manager, Pool)>,
+    Path(order): Path<i64>,
+) -> Result<String, NotShipped> {
+    match lock_of(&manager, order)
         .run(async |lease| work(&database, order, lease).await)
         .await
     {

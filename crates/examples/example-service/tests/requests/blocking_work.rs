@@ -1,105 +1,95 @@
-//! The guide's handler for work on a thread, with a client that hangs up.
+//! The service's work on a thread, with a hang-up, a stop, a lost key and a panic.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{SocketAddr, TcpStream};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::io::{self, Read as _, Write as _};
+use std::net::{Shutdown, TcpStream};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::process::Command;
+use std::thread;
 
-use axum::extract::{Path, State};
-use axum::http::StatusCode;
 use redlock_tests::harness::{HANG_LIMIT, own_servers, wait_until};
-use redlock_tokio::{Config, Error, Manager, Renewal};
-use tokio::net::TcpListener;
+use rustix::process::Signal;
 
-async fn print_labels(State(manager): State<Manager>, Path(order): Path<i64>) -> StatusCode {
-    let lock = manager
-        .lock(format!("lock:orders:{order}"))
-        .auto_renew(Renewal::ThirdOfTtl);
-    let lease = match lock.acquire().await {
-        Ok(lease) => lease,
-        Err(Error::NotAcquired(failure)) if failure.is_taken() => return StatusCode::CONFLICT,
-        Err(_) => return StatusCode::SERVICE_UNAVAILABLE,
-    };
+use crate::log::Log;
+use crate::service::{Reply, Service, key_of};
 
-    // The thread owns the lease, and releases it when it ends.
-    let printed = tokio::task::spawn_blocking(move || {
-        for parcel in 1..=3 {
-            lease.check()?;
-            print_label(order, parcel);
-        }
-        lease.check()
-    });
-    match printed.await {
-        Ok(Ok(())) => StatusCode::OK,
-        _ => StatusCode::SERVICE_UNAVAILABLE,
-    }
-}
+const PRINT: &str = "POST /orders/7/labels";
 
-static LABELS_BEGUN: AtomicUsize = AtomicUsize::new(0);
-static MAY_FINISH: AtomicBool = AtomicBool::new(false);
-static HANDLER_ENDED: AtomicBool = AtomicBool::new(false);
-
-fn print_label(_order: i64, _parcel: u8) {
-    LABELS_BEGUN.fetch_add(1, Ordering::SeqCst);
-    wait_until("the work may finish", HANG_LIMIT, || {
-        MAY_FINISH.load(Ordering::SeqCst)
-    });
-}
-
-/// Shows when axum drops a handler.
-struct HandlerGuard;
-
-impl Drop for HandlerGuard {
-    fn drop(&mut self) {
-        HANDLER_ENDED.store(true, Ordering::SeqCst);
-    }
-}
-
-async fn guarded(manager: State<Manager>, order: Path<i64>) -> StatusCode {
-    let _guard = HandlerGuard;
-    print_labels(manager, order).await
-}
-
-fn request(address: SocketAddr) -> TcpStream {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(HANG_LIMIT)).unwrap();
-    stream
-        .write_all(b"POST /7 HTTP/1.1\r\nhost: shop\r\n\r\n")
-        .unwrap();
-    stream
-}
-
-fn status_line(stream: TcpStream) -> String {
-    BufReader::new(stream).lines().next().unwrap().unwrap()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn thread_keeps_its_lease_when_the_client_hangs_up() {
+#[test]
+fn thread_keeps_its_order_through_a_hang_up_and_a_rolling_deploy() {
     let Some(nodes) = own_servers(1) else { return };
-    let config = Config::builder()
-        .ttl(10 * HANG_LIMIT)
-        .operation_timeout(HANG_LIMIT);
-    let manager = Manager::single(nodes[0].url(), config.build().unwrap()).unwrap();
-    let app = axum::Router::new().route("/{order}", axum::routing::post(guarded));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(axum::serve(listener, app.with_state(manager)).into_future());
+    for signal in [Signal::TERM, Signal::INT] {
+        let log = Log::new();
+        let (old, printer, mut client) = begin_printing(&nodes[0].url(), &log);
 
-    let first = request(address);
-    wait_until("the work has begun", HANG_LIMIT, || {
-        LABELS_BEGUN.load(Ordering::SeqCst) == 1
-    });
-    drop(first);
-    wait_until("axum has dropped the handler", HANG_LIMIT, || {
-        HANDLER_ENDED.load(Ordering::SeqCst)
-    });
+        // The connection ends without a reply when axum drops the handler.
+        client.shutdown(Shutdown::Write).unwrap();
+        assert_eq!(client.read(&mut [0]).unwrap(), 0);
+        assert_eq!(old.request(PRINT).status, 409);
 
-    assert_eq!(status_line(request(address)), "HTTP/1.1 409 Conflict");
-    assert_eq!(LABELS_BEGUN.load(Ordering::SeqCst), 1);
+        let new = Service::start(&nodes[0].url(), &log);
+        old.signal(signal);
+        wait_until("no new requests", HANG_LIMIT, || {
+            TcpStream::connect(&old.address).is_err()
+        });
+        assert_eq!(new.request(PRINT).status, 409);
+        assert_eq!(new.ship(7).status, 409);
 
-    MAY_FINISH.store(true, Ordering::SeqCst);
-    wait_until("the thread has released the lease", HANG_LIMIT, || {
-        nodes[0].get("lock:orders:7").is_none()
-    });
-    assert_eq!(LABELS_BEGUN.load(Ordering::SeqCst), 3);
-    assert_eq!(status_line(request(address)), "HTTP/1.1 200 OK");
+        unblock(printer);
+        log.next("parcel=3");
+        old.finish();
+        assert_eq!(nodes[0].get(&key_of(7)), None);
+        assert_eq!(new.request(PRINT).status, 200);
+    }
+}
+
+#[test]
+fn lost_key_fails_the_request_and_is_counted() {
+    let Some(nodes) = own_servers(1) else { return };
+    let log = Log::new();
+    let (first, printer, client) = begin_printing(&nodes[0].url(), &log);
+
+    nodes[0].del(&key_of(7));
+    let second = Service::start(&nodes[0].url(), &log);
+    assert_eq!(second.request(PRINT).status, 200);
+
+    unblock(printer);
+    assert_eq!(Reply::read(client).status, 503);
+    assert!(
+        first.metric("redlock_already_expired_total") + first.metric("redlock_lost_total") > 0.0
+    );
+}
+
+#[test]
+fn panic_fails_the_request_and_frees_the_order() {
+    let Some(nodes) = own_servers(1) else { return };
+    let (service, printer, client) = begin_printing(&nodes[0].url(), &Log::new());
+
+    // `eprintln!` panics if it cannot write.
+    drop(printer);
+    assert_eq!(Reply::read(client).status, 503);
+    assert_eq!(service.ship(7).status, 200);
+
+    service.signal(Signal::TERM);
+    service.finish();
+}
+
+/// Starts a service whose standard error is full, and a request whose thread blocks on that.
+/// Returns the other end of standard error, and the client's connection.
+fn begin_printing(url: &str, log: &Log) -> (Service, UnixStream, TcpStream) {
+    let (printer, mut stderr) = UnixStream::pair().unwrap();
+    stderr.set_nonblocking(true).unwrap();
+    while stderr.write(b" ").is_ok() {}
+    stderr.set_nonblocking(false).unwrap();
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_example-service"));
+    command.stderr(OwnedFd::from(stderr));
+    let service = Service::start_command(command, url, log);
+    let client = service.send(PRINT);
+    log.next("parcel=1");
+    (service, printer, client)
+}
+
+fn unblock(mut printer: UnixStream) {
+    thread::spawn(move || io::copy(&mut printer, &mut io::sink()));
 }

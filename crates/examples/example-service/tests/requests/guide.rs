@@ -23,9 +23,9 @@ fn printed_code_is_that_of_the_service() {
         include_str!("../../minimal.rs"),
         include_str!("../../schema.sql"),
         include_str!("../../src/health.rs"),
+        include_str!("../../src/labels.rs"),
         include_str!("../../src/main.rs"),
         include_str!("../../src/orders.rs"),
-        include_str!("blocking_work.rs"),
     ];
     let unindented = |code: &str| {
         code.lines()
@@ -72,8 +72,9 @@ fn requests_print_what_the_chapter_shows_with_the_documented_user() {
 
     let minimal = Service::start_program(env!("CARGO_BIN_EXE_minimal-service"), &url, &log);
     run(&minimal, first);
-    server.set("lock:orders:1", "another request");
+    server.set(&key_of(1), "another request");
     run(&minimal, second);
+    server.del(&key_of(1));
 
     let service = Service::start(&url, &log);
     run(&service, with_database);

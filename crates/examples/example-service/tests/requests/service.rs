@@ -30,7 +30,11 @@ impl Service {
 
     #[track_caller]
     pub(crate) fn start_program(program: &str, redis_urls: &str, log: &Log) -> Self {
-        let mut command = Command::new(program);
+        Self::start_command(Command::new(program), redis_urls, log)
+    }
+
+    #[track_caller]
+    pub(crate) fn start_command(mut command: Command, redis_urls: &str, log: &Log) -> Self {
         command
             .env("REDLOCK_NODES", redis_urls)
             .env("LISTEN", "127.0.0.1:0")
@@ -60,6 +64,11 @@ impl Service {
 
     /// Sends a request without a body, and waits for the reply.
     pub(crate) fn request(&self, method_and_path: &str) -> Reply {
+        Reply::read(self.send(method_and_path))
+    }
+
+    /// Sends a request without a body.
+    pub(crate) fn send(&self, method_and_path: &str) -> TcpStream {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         stream.set_read_timeout(Some(HANG_LIMIT)).unwrap();
         let head = format!(
@@ -67,21 +76,7 @@ impl Service {
             self.address
         );
         stream.write_all(head.as_bytes()).unwrap();
-        let mut reply = String::new();
-        stream.read_to_string(&mut reply).unwrap();
-        let (head, body) = reply
-            .split_once("\r\n\r\n")
-            .expect("the end of the headers");
-        let status = head
-            .split(' ')
-            .nth(1)
-            .and_then(|status| status.parse().ok())
-            .expect("a status");
-        Reply {
-            status,
-            head: head.to_owned(),
-            body: body.to_owned(),
-        }
+        stream
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
@@ -117,6 +112,24 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
+    pub(crate) fn read(mut stream: TcpStream) -> Self {
+        let mut reply = String::new();
+        stream.read_to_string(&mut reply).unwrap();
+        let (head, body) = reply
+            .split_once("\r\n\r\n")
+            .expect("the end of the headers");
+        let status = head
+            .split(' ')
+            .nth(1)
+            .and_then(|status| status.parse().ok())
+            .expect("a status");
+        Self {
+            status,
+            head: head.to_owned(),
+            body: body.to_owned(),
+        }
+    }
+
     /// Returns the value of a header, whose name is in lower case.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.head
