@@ -93,13 +93,15 @@ fn manifests_name_this_version_and_have_the_crates_that_their_chapters_use() {
         for package in [
             "anyhow",
             "axum",
+            "futures-util",
             "redis",
             "serde",
             "serde_json",
             "tokio",
             "tokio-util",
         ] {
-            let is_used = code.contains(&format!("{}::", package.replace('-', "_")));
+            let is_used = code.contains(&format!("{}::", package.replace('-', "_")))
+                || (package == "tokio-util" && code.contains("TaskTracker"));
             assert_eq!(
                 manifest.contains(&format!("\n{package} = ")),
                 is_used,

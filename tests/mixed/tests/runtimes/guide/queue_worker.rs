@@ -6,12 +6,12 @@ use std::thread;
 
 use redlock_tests::harness::{HANG_LIMIT, wait_until};
 use redlock_tests::manual::commands;
-use redlock_tokio::claims::Claims;
+use redlock_tokio::claims::{Claims, Counts};
 use redlock_tokio::{Config, Manager};
 use rustix::process::Signal;
 use tokio::runtime::Runtime;
 
-use super::process::Site;
+use super::process::{Process, Site};
 
 #[allow(unreachable_pub, reason = "it is a library in the guide")]
 mod thumbnails {
@@ -28,6 +28,34 @@ mod printed {
     use super::thumbnails;
     include_examples!("queue-worker": 2 3 4 5 6);
     include_examples!("testing": 3);
+    pub(super) const MAIN: fn() = main;
+}
+
+/// The printed worker with a later `Job`, in which a field has another name. A width of 0 panics.
+mod later {
+    mod thumbnails {
+        use std::fmt;
+
+        pub(super) use super::super::thumbnails::open_queue;
+
+        #[derive(serde::Deserialize)]
+        pub(super) struct Job {
+            #[serde(rename = "source")]
+            pub(super) path: String,
+            pub(super) width: Width,
+        }
+
+        #[derive(serde::Deserialize)]
+        pub(super) struct Width(u32);
+
+        impl fmt::Display for Width {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                assert!(self.0 > 0);
+                self.0.fmt(f)
+            }
+        }
+    }
+    include_examples!("queue-worker": 2 3 4 5 6);
     pub(super) const MAIN: fn() = main;
 }
 
@@ -80,6 +108,19 @@ impl Producer {
         self.runtime
             .block_on(self.images.add(&format!("image-{image}"), job))
             .unwrap();
+    }
+
+    fn add_in_later_format(&self, site: &Site, image: u64, width: u32) {
+        let source = format!("uploads/{image}.png");
+        fs::write(site.folder.join(&source), PNG).unwrap();
+        let job = serde_json::json!({ "source": source, "width": width }).to_string();
+        self.runtime
+            .block_on(self.images.add(&format!("image-{image}"), job))
+            .unwrap();
+    }
+
+    fn counts(&self) -> Counts {
+        self.runtime.block_on(self.images.counts()).unwrap()
     }
 
     /// Waits for these counts of completed, delayed and failed items.
@@ -211,7 +252,8 @@ fn released_worker_stops_although_its_work_hangs() {
     stop_while_the_work_hangs(&site, &producer);
 }
 
-fn stop_while_the_work_hangs(site: &Site, producer: &Producer) {
+/// Starts a worker, and waits until it reads image 1. That lasts until the file is dropped.
+fn start_hanging_work(site: &Site) -> (Process, File) {
     // No process writes to the pipe, so reading it never ends.
     let pipe = site.folder.join("uploads/1.png");
     assert!(
@@ -226,7 +268,11 @@ fn stop_while_the_work_hangs(site: &Site, producer: &Producer) {
     // ends only when the work has begun.
     let opening = thread::spawn(|| File::create(pipe).unwrap());
     wait_until("it works", HANG_LIMIT, || opening.is_finished());
-    let _writer = opening.join().unwrap();
+    (worker, opening.join().unwrap())
+}
+
+fn stop_while_the_work_hangs(site: &Site, producer: &Producer) {
+    let (worker, _writer) = start_hanging_work(site);
     worker.stop();
     assert_eq!(
         site.count("\"image-1\" is tried again in 10s: timed out"),
@@ -242,4 +288,120 @@ fn wrong_password_ends_the_worker() {
     };
     assert_eq!(site.spawn_with_password("wrong").finish(), 1);
     assert_eq!(site.count("connection rejected"), 1);
+}
+
+#[test]
+fn three_workers_outlive_an_item_that_panics() {
+    let Some(site) = Site::start(later::MAIN) else {
+        return;
+    };
+    let producer = Producer::new(&site);
+    let workers = start_three_workers(&site);
+
+    producer.add_in_later_format(&site, 0, 0);
+    wait_until("it is a dead letter", HANG_LIMIT, || {
+        end_delays(&site);
+        producer.counts().failed == 1
+    });
+    for delay in [10, 20, 40, 80] {
+        assert_eq!(
+            site.count(&format!("again in {delay}s: the work has panicked")),
+            1
+        );
+    }
+
+    producer.add_in_later_format(&site, 1, 200);
+    producer.await_counts([1, 0, 1]);
+    workers.into_iter().for_each(Process::stop);
+}
+
+#[test]
+fn old_worker_makes_no_dead_letter_of_new_items() {
+    let main = || {
+        if fs::exists("deployed").unwrap() {
+            later::MAIN()
+        } else {
+            printed::MAIN()
+        }
+    };
+    let Some(site) = Site::start(main) else {
+        return;
+    };
+    let (producer, old) = (Producer::new(&site), site.spawn());
+
+    producer.add_in_later_format(&site, 0, 200);
+    wait_until(
+        "it was claimed more often than it has attempts",
+        HANG_LIMIT,
+        || {
+            end_delays(&site);
+            site.count("unknown format") > 5
+        },
+    );
+
+    File::create(site.folder.join("deployed")).unwrap();
+    let new = start_three_workers(&site);
+    (1..200).for_each(|image| producer.add_in_later_format(&site, image, 200));
+    for completed in [50, 100, 150, 200] {
+        wait_until("the new workers complete items", HANG_LIMIT, || {
+            end_delays(&site);
+            let counts = producer.counts();
+            assert_eq!(counts.failed, 0);
+            counts.completed >= completed
+        });
+    }
+    new.into_iter().chain([old]).for_each(Process::stop);
+}
+
+#[test]
+fn worker_outlives_a_closed_connection_and_the_loss_of_its_keys() {
+    let Some(site) = Site::start(printed::MAIN) else {
+        return;
+    };
+    let producer = Producer::new(&site);
+    producer.upload(&site, 1, None);
+    let (worker, _writer) = start_hanging_work(&site);
+
+    redis::pipe()
+        .cmd("FLUSHALL")
+        .cmd("CLIENT")
+        .arg(&["KILL", "USER", "locker"])
+        .exec(&mut site.server.connection())
+        .unwrap();
+    site.await_text("the claim was lost");
+
+    producer.upload(&site, 2, Some(PNG));
+    producer.await_counts([1, 0, 0]);
+    worker.stop();
+}
+
+/// Returns when each worker has connected, and so handles signals.
+fn start_three_workers(site: &Site) -> [Process; 3] {
+    // A worker reads the counts once, which is the only use of this command.
+    let started = || site.server.command_calls("zcard");
+    [(); 3].map(|()| {
+        let before = started();
+        let worker = site.spawn();
+        wait_until("it has started", HANG_LIMIT, || started() > before);
+        worker
+    })
+}
+
+/// Makes the delayed items due, and wakes the workers.
+fn end_delays(site: &Site) {
+    let script = "
+        local now = redis.call('TIME')[1] * 1000
+        for _, id in ipairs(redis.call('ZRANGEBYSCORE', KEYS[1], now + 1, 'inf')) do
+          redis.call('ZADD', KEYS[1], now, id)
+          redis.call('INCR', KEYS[2])
+        end";
+    redis::cmd("EVAL")
+        .arg(&[
+            script,
+            "2",
+            "lock:{thumbnails}:later",
+            "lock:{thumbnails}:added",
+        ])
+        .exec(&mut site.server.connection())
+        .unwrap();
 }
