@@ -17,12 +17,12 @@
 //! let manager = Manager::single("redis://127.0.0.1:6379", Config::default())?;
 //! let lock: Lock = manager.lock("orders:42").auto_renew(Renewal::ThirdOfTtl);
 //!
-//! let lease: Lease = lock.acquire().await?;
-//! lease.run(async { /* work that is dropped if the lease is lost */ }).await?;
-//! lease.release().await?;
+//! let work = async |_lease: &Lease| { /* work that is dropped if the lease is lost */ };
+//! let result = lock.run(work).await;
 //!
-//! // Before the program ends, or a lease that was just dropped stays for its ttl.
+//! // Before the program ends, also after an error, or a dropped lease may stay for its ttl.
 //! manager.close().await;
+//! result?;
 //! # Ok(())
 //! # }
 //! ```
