@@ -206,6 +206,6 @@ Exit codes:
 const FENCE_EXIT_CODES: &str = "\
 Exit codes:
   0   the counters of a majority are shown; with --raise: all nodes have at least that number
-  1   with --raise: a counter is too large to be copied; nothing was changed
+  1   with --raise: a counter is too large to be copied, or KEY is a queue; nothing was changed
   64  an option or an environment variable is wrong
   69  too few nodes replied; with --raise: a node did not reply, or too few have the counter";

@@ -25,6 +25,21 @@ pub(super) async fn read(store: &mut Store, key: &str) -> Vec<NodeCounter> {
     counters.await
 }
 
+/// Returns whether a queue has this name. Its counter is a field of the hash with its items.
+pub(super) async fn is_queue(store: &mut Store, name: &str) -> bool {
+    let items = if name.contains('{') {
+        format!("{name}:items")
+    } else {
+        format!("{{{name}}}:items")
+    };
+
+    // `GET` fails on a hash, and unlike `TYPE` needs no further permission.
+    let nodes = read(store, &items).await;
+    nodes
+        .iter()
+        .any(|node| matches!(&node.reply, Err(cause) if cause.code() == Some("WRONGTYPE")))
+}
+
 /// Raises all counters that are smaller than `least` or missing, and returns what they are then.
 pub(super) async fn raise_to(store: &mut Store, key: &str, least: u64) -> Vec<NodeCounter> {
     let limit = store.timeout;

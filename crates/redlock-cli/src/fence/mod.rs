@@ -37,6 +37,8 @@ pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
             return Ok(before);
         }
 
+        refuse_queue(&mut store, &args.key, &before).await?;
+
         let number = match args.to {
             Some(number) => number,
             None => largest_of_a_majority(&store, &before)?,
@@ -66,6 +68,36 @@ pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
         note(remedy);
     }
     Ok(Code::UNREACHABLE)
+}
+
+/// Fails if `key` is the name of a queue, whose claims do not read a counter with that key. If such
+/// a counter exists, locks may use it, so this only prints a note.
+async fn refuse_queue(store: &mut Store, key: &str, before: &[NodeCounter]) -> Result<(), Failure> {
+    // A queue has one node.
+    let [
+        NodeCounter {
+            reply: Ok(counter), ..
+        },
+    ] = before
+    else {
+        return Ok(());
+    };
+    if !counters::is_queue(store, key).await {
+        return Ok(());
+    }
+
+    let message = format!(
+        "{key:?} is the name of a queue, whose fencing tokens this command does not raise: give \
+         its workers the setting fencing_by_clock"
+    );
+    if counter.is_none() {
+        return Err(Failure::new(
+            Code::UNCHANGED,
+            format!("{message}. Nothing was changed"),
+        ));
+    }
+    note(&message);
+    Ok(())
 }
 
 /// Returns the largest counter, if a majority of all nodes has one. A smaller number of nodes may

@@ -1,6 +1,8 @@
 //! Tests of `redlock fence`.
 
-use redlock_tests::harness::{unique, unused_address};
+use redlock_tests::harness::{HANG_LIMIT, unique, unused_address};
+use redlock_tokio::claims::Claims;
+use redlock_tokio::{Config, Manager};
 
 use crate::support::{Finished, node_options, redlock, run_script, shared, unhurried};
 
@@ -153,4 +155,27 @@ fn a_counter_is_copied_to_new_nodes_unless_it_is_near_its_end() {
     urls[..2].fill_with(|| format!("redis://{}", unused_address()));
     fence(&urls, &key, &["--raise"]).assert(69, "connection refused");
     nodes.iter().for_each(|node| assert!(node.del(&key)));
+}
+
+#[tokio::test]
+async fn raise_refuses_the_name_of_a_queue() {
+    let (nodes, urls) = shared(1);
+    let config = Config::builder()
+        .ttl(10 * HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT);
+    let manager = Manager::single(&*urls[0], config.build().unwrap()).unwrap();
+
+    for name in [unique("cli:jobs"), unique("cli:{jobs}")] {
+        let queue = Claims::new(&manager, &*name).unwrap();
+        queue.add("a", "").await.unwrap();
+        let raise = || fence(&urls, &name, &["--raise", "--to", "10"]);
+
+        raise().assert(1, "is the name of a queue");
+        assert_eq!(nodes[0].get(&name), None);
+
+        // A lock may have a counter with the same name.
+        nodes[0].set(&name, "3");
+        raise().assert(0, "is the name of a queue");
+        assert_eq!(nodes[0].get(&name).unwrap(), "10");
+    }
 }
