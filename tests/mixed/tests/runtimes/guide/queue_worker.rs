@@ -319,9 +319,9 @@ fn three_workers_outlive_an_item_that_panics() {
 fn old_worker_makes_no_dead_letter_of_new_items() {
     let main = || {
         if fs::exists("deployed").unwrap() {
-            later::MAIN()
+            later::MAIN();
         } else {
-            printed::MAIN()
+            printed::MAIN();
         }
     };
     let Some(site) = Site::start(main) else {
@@ -377,7 +377,7 @@ fn worker_outlives_a_closed_connection_and_the_loss_of_its_keys() {
 
 /// Returns when each worker has connected, and so handles signals.
 fn start_three_workers(site: &Site) -> [Process; 3] {
-    // A worker reads the counts once, which is the only use of this command.
+    // A worker reads the counts once, and its claims on an empty queue do not use this command.
     let started = || site.server.command_calls("zcard");
     [(); 3].map(|()| {
         let before = started();
