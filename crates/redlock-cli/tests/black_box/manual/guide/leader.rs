@@ -65,9 +65,7 @@ fn unit_leads_and_frees_the_lock_when_it_is_stopped() {
     let Some(site) = Site::start() else { return };
     site.install("importer", IMPORTER);
     let [unit] = blocks(PAGE, "ini");
-    let unit = unit
-        .replace("\\\n", "")
-        .replace("${CREDENTIALS_DIRECTORY}/", "/etc/redlock/");
+    let unit = unit.replace("\\\n", "");
     let setting = |name| {
         unit.lines()
             .find_map(|line| line.strip_prefix(name))

@@ -33,7 +33,12 @@ fn pod_commands<const N: usize>(page: &'static str) -> [String; N] {
         .skip(1)
         .map(|rest| rest.split_once(']').unwrap().0);
     lists
-        .map(|list| format!("exec {}", list.replace([',', '\n'], " ")))
+        .map(|list| {
+            format!(
+                "unset REDLOCK_PASSWORD; exec {}",
+                list.replace([',', '\n'], " ")
+            )
+        })
         .collect::<Vec<_>>()
         .try_into()
         .unwrap()

@@ -76,9 +76,7 @@ fn one_machine_runs_the_job_on_three_servers() {
 #[test]
 fn unit_and_pod_succeed_without_the_lease_but_not_after_a_failed_job() {
     let ([unit, _timer], [container]) = (blocks(PAGE, "ini"), pod_commands(PAGE));
-    let unit = unit
-        .replace("\\\n", "")
-        .replace("${CREDENTIALS_DIRECTORY}/", "/etc/redlock/");
+    let unit = unit.replace("\\\n", "");
     let setting = |name| {
         unit.lines()
             .find_map(|line| line.strip_prefix(name))
