@@ -248,7 +248,7 @@ impl Acquisition<'_> {
         }
         let seconds = started.elapsed().as_secs();
         reporter.show_progress(format!(
-            "waiting for {resource} since {seconds}s: {state}{times}"
+            "waiting for {resource} for {seconds}s: {state}{times}"
         ));
 
         report.last_state = Some(state);

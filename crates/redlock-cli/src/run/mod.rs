@@ -26,7 +26,7 @@ use session::Session;
 use unconfirmed::UnconfirmedRelease;
 use wanted::Wanted;
 
-use crate::args::RunArgs;
+use crate::args::{RunArgs, WaitLimit};
 use crate::exit::{Code, Failure};
 use crate::nodes::Target;
 use crate::output::log_events::EventPrinter;
@@ -49,6 +49,14 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
     let terminal = Terminal::open();
     let reporter = Reporter::new(args.lease.verbose);
     let events = EventPrinter::install(&manager, &reporter);
+
+    if wait_outlasts_at_least(args) {
+        reporter.print(format!(
+            "{}: a machine that waits can run the job a second time; make --at-least longer than \
+             --wait",
+            wanted.names()
+        ));
+    }
 
     let acquisition = Acquisition {
         manager: &manager,
@@ -86,6 +94,10 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
         };
 
         let result = session.run(lease, terminal, signals).await;
+        if signals.is_told_to_stop() {
+            return result;
+        }
+
         tokio::select! {
             // If too few nodes have confirmed `--at-least`, give the manager time to repeat that.
             () = unconfirmed.wait(store.clone(), &manager, &reporter) => {}
@@ -117,6 +129,20 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
         interrupt.pass_on(code);
     }
     Ok(code)
+}
+
+/// Returns whether this program may still wait when `--at-least` is over for another machine that
+/// has started at the same time.
+fn wait_outlasts_at_least(args: &RunArgs) -> bool {
+    let Some(at_least) = args.at_least.filter(|span| !span.is_zero()) else {
+        return false;
+    };
+
+    match args.lease.wait {
+        None | Some(WaitLimit::Once) => false,
+        Some(WaitLimit::For(wait)) => wait >= at_least,
+        Some(WaitLimit::Forever) => true,
+    }
 }
 
 /// Turns the options of `run` into the settings of the library.

@@ -21,6 +21,8 @@ pub(crate) struct Signals {
     streams: Vec<(Signal, unix::Signal)>,
     /// The last terminating signal.
     last: Option<Arrival>,
+    /// Whether one of [`STOPS`] has been received.
+    has_stop: bool,
     /// Receives the signals once more, with their sender. tokio does not report that.
     senders: SignalsInfo<WithRawSiginfo>,
     /// The signals that have last come from the terminal, as a bit mask.
@@ -57,6 +59,7 @@ impl Signals {
         let mut signals = Self {
             streams: Vec::new(),
             last: None,
+            has_stop: false,
             senders,
             from_terminal: 0,
             interrupt: None,
@@ -94,6 +97,7 @@ impl Signals {
             if !signal.terminates {
                 return signal;
             }
+            self.has_stop |= STOPS.iter().any(|stop| stop.as_raw() == signal.number);
 
             // Each SIGHUP from a process may ask the command to reload new settings, so none is
             // skipped. When a terminal hangs up, both it and the shell send one, which is one
@@ -109,6 +113,11 @@ impl Signals {
                 return signal;
             }
         }
+    }
+
+    /// Returns whether a signal or a key has told this program or its command to stop.
+    pub(crate) const fn is_told_to_stop(&self) -> bool {
+        self.has_stop || self.interrupt.is_some()
     }
 
     /// Notes a Ctrl-C or Ctrl-\ that has reached the command, and not this program.

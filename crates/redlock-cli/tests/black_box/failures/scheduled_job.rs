@@ -5,6 +5,7 @@ use std::{env, fs, thread};
 use redlock_tests::harness::{
     HANG_LIMIT, Relay, SentinelDeployment, Server, may_own_servers, wait_until,
 };
+use rustix::process::Signal;
 
 use crate::support::{Files, Running, ms, redlock};
 
@@ -138,6 +139,24 @@ fn release_is_not_retried_if_the_server_has_lost_the_key() {
             .read("log")
             .contains("may be free before --at-least is over")
     );
+}
+
+#[test]
+fn release_is_not_retried_after_a_stop() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::start();
+    let files = Files::new();
+    fs::write(files.path("busy"), "").unwrap();
+    let mut machine = start(&server.url(), &files, &["--at-least=10m", "--ttl=10m"]);
+    files.await_line("runs");
+
+    server.kill();
+    machine.signal(Signal::TERM);
+
+    assert_eq!(machine.finish().code, 143);
+    await_log(&files, "may be free before --at-least is over");
 }
 
 /// The replica that must confirm is away after a failover, so the library repeats the attempt.

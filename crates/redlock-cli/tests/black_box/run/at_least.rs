@@ -26,6 +26,20 @@ fn resource_stays_locked_whatever_the_exit_code() {
 }
 
 #[test]
+fn wait_that_outlasts_at_least_gets_a_warning() {
+    let (nodes, urls) = shared(1);
+    for (wait, warns) in [("9m", false), ("10m", true), ("forever", true)] {
+        let resource = unique("cli:long-wait");
+        let options = [SPAN, &["--wait", wait]].concat();
+        let finished = Finished::of(run(&urls, &resource, &options).arg("true"));
+
+        assert_eq!(finished.code, 0);
+        assert_eq!(finished.stderr.contains("--wait"), warns, "{finished:?}");
+        nodes[0].del(&resource);
+    }
+}
+
+#[test]
 fn command_that_cannot_start_leaves_the_resource_free() {
     let ((nodes, urls), files) = (shared(3), Files::new());
     // Another process writes the files. A child of another test could inherit them from this one,

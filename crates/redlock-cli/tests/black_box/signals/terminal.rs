@@ -276,9 +276,9 @@ fn the_progress_line_is_erased_before_the_command_starts() {
     nodes[0].set_px(&resource, "0123456789abcdef", ms(60_000));
     let mut session =
         Pty::start(run(&urls, &resource, &["--wait", "forever"]).args(["echo", "my turn"]));
-    let line = format!("redlock: waiting for {resource} since 0s: locked by 01234567… (for ");
+    let line = format!("redlock: waiting for {resource} for 0s: locked by 01234567… (for ");
     session.expect(&line);
-    session.expect("since 1s");
+    session.expect("for 1s");
     nodes[0].del(&resource);
     let before = session.expect("my turn");
     assert!(before.ends_with("\r\u{1b}[K"), "{before:?}");
