@@ -20,8 +20,9 @@ use super::nodes::{DurabilityArgs, NodeArgs};
 /// SIGCONT after it to the command, which decides about its own workers. If the command is a shell,
 /// the commands that it runs get the signal too. If a signal ends the command, the processes that
 /// it leaves get that signal, and redlock holds the lease until they have exited. A second Ctrl-C
-/// kills them all. What a signal handler starts does not get the signal. A signal for the whole
-/// process group of redlock goes to the whole group of the command.
+/// kills them all. What a signal handler leaves running gets the signal --grace after the command
+/// has exited. A signal for the whole process group of redlock goes to the whole group of the
+/// command.
 ///
 /// A helper process, lease-guardian, stops the command if redlock is killed, or if the lease
 /// expires while redlock is frozen.
@@ -63,8 +64,8 @@ pub(crate) struct RunArgs {
     /// The resource also stays locked after a failure and after --max-hold, unless you use release
     /// --force. It is free sooner if the command cannot be started, and may be if the lease is
     /// lost. If redlock is killed, it is free after --ttl. If too few nodes confirm the remaining
-    /// time, redlock retries until the lease expires or a signal arrives. It then prints a warning,
-    /// and still exits with the code of the command.
+    /// time, redlock retries until the lease expires or it is told to stop. It then prints a
+    /// warning, and still exits with the code of the command.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) at_least: Option<Duration>,
     /// End the lease this long after it was acquired, and treat the command as --on-lost says.
@@ -95,7 +96,8 @@ pub(crate) struct RunArgs {
     ///
     /// A command that outlives SIGHUP, SIGUSR1 or SIGUSR2 by this time, and by at least 1s, counts
     /// as reloaded and not as stopped. If a stop takes longer than this, redlock names the
-    /// processes to which it has not sent the signal.
+    /// processes to which it has not sent the signal. What a signal handler leaves running, and the
+    /// reader of a log, get the signal this long after the command has exited.
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "5s")]
     pub(crate) grace: Duration,
     /// Forward signals to the command alone, even if it is a shell. What it leaves when it exits
@@ -105,7 +107,7 @@ pub(crate) struct RunArgs {
     pub(crate) signal_main: bool,
     /// Forward SIGINT, SIGTERM, SIGHUP and SIGQUIT to all descendants of the command except
     /// detached daemons, and other signals to its whole process group. For a program that waits for
-    /// its children, but does not signal them
+    /// its children, but does not signal them. It interrupts workers that would finish their tasks
     #[arg(long)]
     pub(crate) signal_all: bool,
     /// The exit code if another client has the resource. Use 0 under a scheduler that repeats

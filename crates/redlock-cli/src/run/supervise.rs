@@ -295,9 +295,8 @@ impl Supervisor<'_> {
         if is_from_terminal {
             return self.guardian.send(Order::Broadcast(signal));
         }
-        for order in progress.group_signals.on_received(signal, Instant::now()) {
-            self.guardian.send(order);
-        }
+        let orders = progress.group_signals.on_received(signal, Instant::now());
+        self.guardian.send_together(&orders);
     }
 
     fn on_witnessed(&self, signal: RawSignal, progress: &mut Progress) {

@@ -89,8 +89,14 @@ impl Guardian {
     }
 
     pub(crate) fn send(&self, order: Order) {
+        self.send_together(&[order]);
+    }
+
+    /// Sends orders in one write, so that the guardian knows all of them before it acts.
+    pub(crate) fn send_together(&self, orders: &[Order]) {
+        let frames: Vec<_> = orders.iter().flat_map(|order| order.encode()).collect();
         // Fails if the guardian has ended, which `recv` reports.
-        let _ = (&self.orders).write_all(&order.encode());
+        let _ = (&self.orders).write_all(&frames);
     }
 
     /// Tells the guardian for how long the lease is valid.
@@ -162,7 +168,7 @@ impl Guardian {
         loop {
             // The work may fork meanwhile, so kill and read the processes again, until none is left
             // that we have the permission to signal.
-            let batch = Delivery::new(Signal::KILL, Scope::All).begin(&mut work);
+            let batch = Delivery::new(Signal::KILL, Scope::All).begin(&mut work, clock::now());
             system.send(Signal::KILL, &batch.targets);
 
             sleep(CHECK_INTERVAL).await;

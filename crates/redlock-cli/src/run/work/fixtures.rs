@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 
 use super::Target;
-use super::table::{GroupState, Process, State, Table};
+use super::table::{GroupState, Process, State, Stream, Table};
 
 /// The id of the guardian, which is the parent of the command and of orphans.
 pub(crate) const ROOT: i32 = 2;
@@ -71,7 +71,20 @@ impl Process {
     }
 
     pub(crate) fn log_reader(self) -> Self {
-        self.with(|it| it.reads_parent_output = true)
+        self.with(|it| it.reads = Some(Stream::Stderr))
+    }
+
+    pub(crate) fn consumer(self) -> Self {
+        self.with(|it| it.reads = Some(Stream::Data))
+    }
+
+    /// Makes it a fork of the program that has its stack at this address.
+    pub(crate) fn fork_of(self, stack: u64) -> Self {
+        Self {
+            is_fork: true,
+            stack,
+            ..self
+        }
     }
 
     pub(crate) fn in_state(self, state: State) -> Self {

@@ -65,6 +65,8 @@ pub(super) struct Work {
     /// The position of each member, by its id.
     positions: BTreeMap<i32, usize>,
     daemons: Vec<Process>,
+    /// Whether the clean-up of a stop has started a daemon.
+    has_new_daemons: bool,
     /// The groups and sessions that the work has used. An orphan in any other one of a daemon comes
     /// from that daemon.
     own_ids: BTreeSet<i32>,
@@ -86,6 +88,7 @@ impl Work {
             members: Vec::new(),
             positions: BTreeMap::new(),
             daemons: Vec::new(),
+            has_new_daemons: false,
             own_ids: BTreeSet::new(),
             has_unknown_ids: false,
             signalled: BTreeSet::new(),
@@ -136,6 +139,7 @@ impl Work {
                 self.own_ids.remove(&process.group);
                 self.own_ids.remove(&process.session);
                 self.daemons.push(process);
+                self.has_new_daemons = true;
             } else {
                 members.push(process);
             }
@@ -297,8 +301,8 @@ impl Work {
         list(all.filter(|process| process.is_alive()))
     }
 
-    pub(super) fn has_daemons(&self) -> bool {
-        self.daemons.iter().any(Process::is_alive)
+    pub(super) const fn has_new_daemons(&self) -> bool {
+        self.has_new_daemons
     }
 
     /// Returns a shell command that kills the work.

@@ -65,8 +65,13 @@ pub(crate) struct Process {
     /// Whether this program lacks the permission to send it a signal.
     pub(crate) is_protected: bool,
     pub(crate) is_shell: bool,
-    /// Whether its standard input is a pipe that is the standard output or error of its parent.
-    pub(crate) reads_parent_output: bool,
+    /// The stream of its parent that it reads from a pipe, as its standard input.
+    pub(crate) reads: Option<Stream>,
+    /// Whether it has not called `exec`, and so runs the program of the process that forked it.
+    pub(crate) is_fork: bool,
+    /// The address of its stack, which `exec` chooses at random and `fork` keeps. 0 if this program
+    /// may not read it.
+    pub(crate) stack: u64,
     /// Its command line, split at white space too. Empty if it was not read.
     pub(crate) words: Vec<String>,
 }
@@ -79,6 +84,14 @@ pub(crate) enum State {
     /// `/proc` does not show it. Only its ids are known, and it may have children that are not.
     #[default]
     Hidden,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stream {
+    /// Standard output alone, or a descriptor that the arguments name. It may carry a backup.
+    Data,
+    /// Standard error, with or without standard output.
+    Stderr,
 }
 
 /// Tells a process from a later one with the same id.

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use crate::support::{Finished, Running, is_alive, run};
 use crate::work::job::Job;
 
-const SPARING_MODES: [&[&str]; 2] = [&[], &["--signal-main"]];
+const SPARING_MODES: [&[&str]; 2] = [&["--grace=10m"], &["--grace=10m", "--signal-main"]];
 
 /// Starts a script of bash, and waits for its worker.
 fn start(job: &Job, options: &[&str], script: &str) -> Running {
@@ -15,6 +15,15 @@ fn start(job: &Job, options: &[&str], script: &str) -> Running {
     let leader = job.start(redlock.args(["bash", "-c", script]).current_dir(&job.files));
     job.await_workers(1);
     leader
+}
+
+/// Causes a loss if the expected exit code is 76, and sends SIGTERM otherwise.
+fn stop(job: &Job, leader: &Running, code: i32) {
+    if code == 76 {
+        job.delete_key();
+    } else {
+        leader.signal(Signal::TERM);
+    }
 }
 
 #[test]
@@ -50,7 +59,8 @@ fn process_without_the_signal_is_named_once_and_stopped_by_a_loss() {
     job.delete_key();
     assert_eq!(leader.finish().code, 76);
     assert!(!job.has_workers());
-    assert_eq!(job.messages().matches("--signal-all").count(), 1);
+    assert_eq!(job.messages().matches("has not sent").count(), 1);
+    assert!(!job.messages().contains("--signal-all"));
 }
 
 #[test]
@@ -67,31 +77,85 @@ fn what_a_trap_starts_gets_no_signal_and_is_waited_for() {
     }
 }
 
+/// Starts a server and waits for it, as `pg_ctl` does.
+const LAUNCHER: &str = "setsid sh daemon & until [ -s daemons ]; do sleep 0.02; done; sleep 1";
+
+/// Detaches itself, as nginx does.
+const FORKING_SERVER: &str = r#"
+use POSIX; exit if fork; setsid;
+open my $file, '>', 'daemons'; print $file "$$\n"; close $file;
+select undef, undef, undef, 0.05 while -e 'daemon'"#;
+
 #[test]
-fn daemon_that_a_trap_starts_outlives_a_stop_and_max_hold() {
-    let script = "trap 'setsid sh daemon &' EXIT; sh worker";
-    for (option, code) in [
-        ("--verbose", 143),
-        ("--signal-main", 143),
-        ("--max-hold=4s", 76),
-    ] {
-        let job = Job::new();
-        let mut leader = start(&job, &[option], script);
-        if code == 143 {
-            leader.signal(Signal::TERM);
+fn daemon_that_a_trap_starts_outlives_a_stop_and_a_loss_and_is_named() {
+    for trap in ["sh launcher", "perl server"] {
+        for (option, code) in [
+            ("--on-lost=term", 143),
+            ("--signal-main", 143),
+            ("--renew=100ms", 76),
+        ] {
+            let job = Job::new();
+            fs::write(job.files.path("launcher"), LAUNCHER).unwrap();
+            fs::write(job.files.path("server"), FORKING_SERVER).unwrap();
+            let script = format!("trap '{trap}' EXIT; sh worker");
+            let mut leader = start(&job, &[option, "--grace=10m"], &script);
+            stop(&job, &leader, code);
+            assert_eq!(leader.finish().code, code);
+
+            let daemon = job.files.await_pid("daemons");
+            assert!(is_alive(daemon), "{trap} {option}");
+            assert_eq!(job.files.read("signals"), "worker\n");
+            assert!(!job.is_locked());
+
+            let messages = job.messages();
+            let (_, names) = messages.split_once("the command leaves").unwrap();
+            assert!(names.contains(&format!(" {daemon} (")), "{messages}");
         }
-        assert_eq!(leader.finish().code, code);
-        assert!(is_alive(job.files.await_pid("daemons")), "{option}");
-        assert_eq!(job.files.read("signals"), "worker\n");
-        assert!(!job.is_locked());
     }
+}
+
+#[test]
+fn worker_that_is_restarted_during_a_stop_ends_before_redlock() {
+    for restart in [
+        "sleep 600 & echo $! >>pids",
+        "setsid sleep 600 & echo $! >>pids",
+        "setsid sleep 600 & echo $! >>pids; sleep 0.1",
+    ] {
+        for (options, code) in [
+            (["--grace=300ms", "--renew=100ms"], 76),
+            (["--grace=100ms", "--on-lost=term"], 143),
+            (["--grace=100ms", "--signal-main"], 143),
+            (["--grace=10m", "--signal-all"], 143),
+        ] {
+            let job = Job::new();
+            let script = format!("trap '{restart}; exit 143' TERM; sh worker & wait");
+            let mut leader = start(&job, &options, &script);
+            stop(&job, &leader, code);
+            assert_eq!(leader.finish().code, code);
+
+            assert!(!job.has_workers(), "{options:?} {script}");
+            assert!(!job.is_locked());
+        }
+    }
+}
+
+#[test]
+fn worker_of_a_failed_reload_does_not_keep_the_lease() {
+    let job = Job::new();
+    let script = "trap 'sleep 600 & echo $! >>pids; exit 129' HUP; sh worker & wait";
+    let mut leader = start(&job, &["--grace=100ms"], script);
+    leader.signal(Signal::HUP);
+    assert_eq!(leader.finish().code, 129);
+
+    job.await_workers(2);
+    assert!(!job.has_workers());
 }
 
 #[test]
 fn trap_can_write_to_the_reader_of_its_log() {
     for redirection in [
         "exec > >(cat | tee out) 2>&1",
-        "mkfifo pipe; tee out <pipe & exec >pipe",
+        "mkfifo pipe; tee out <pipe & exec >pipe 2>&1",
     ] {
         for options in SPARING_MODES {
             let job = Job::new();
@@ -112,7 +176,7 @@ fn trap_can_write_to_the_reader_of_its_log() {
 #[test]
 fn reader_that_a_daemon_keeps_alive_does_not_keep_the_lease() {
     let job = Job::new();
-    let script = "exec > >(tee out); (setsid sh daemon 3>&1 &); echo; sh worker; exit 3";
+    let script = "exec > >(tee out) 2>&1; (setsid sh daemon 3>&1 &); echo; sh worker; exit 3";
     let mut leader = start(&job, &["--grace=100ms"], script);
     let daemon = job.files.await_pid("daemons");
     job.files.await_line("out");
@@ -122,17 +186,27 @@ fn reader_that_a_daemon_keeps_alive_does_not_keep_the_lease() {
 }
 
 #[test]
-fn consumer_of_a_stopped_pipeline_reports_no_success() {
-    let consumer = "echo $$ >pids; cat >/dev/null && echo >success";
+fn consumer_of_a_stopped_producer_reports_no_success() {
+    let consumer = "until [ -e begun ]; do sleep 0.02; done
+        echo $$ >pids; cat >/dev/null && echo >success";
+    let producer = "echo >begun; sleep 600; exit 3";
     for options in [&[][..], &["--signal-main"], &["--signal-all"]] {
-        for log in [":", "exec > >(tee out)"] {
-            let job = Job::new();
-            fs::write(job.files.path("consumer"), consumer).unwrap();
-            let script = format!("{log}; sleep 600 | gzip | sh consumer; exit 3");
-            let mut leader = start(&job, options, &script);
-            leader.signal(Signal::TERM);
-            assert_eq!(leader.finish().code, 143);
-            assert!(!job.files.exists("success"), "{options:?} {script}");
+        for step in [
+            "sh producer | gzip | sh consumer",
+            "sh producer > >(sh consumer)",
+            "perl -e 'mkdir q(begun); sleep 600' >(sh consumer)",
+            "perl -e 'mkdir q(begun); sleep 600' > >(sh consumer)",
+        ] {
+            for log in [":", "exec > >(tee out) 2>&1"] {
+                let job = Job::new();
+                fs::write(job.files.path("consumer"), consumer).unwrap();
+                fs::write(job.files.path("producer"), producer).unwrap();
+                let script = format!("{log}; {step}; exit 3");
+                let mut leader = start(&job, options, &script);
+                leader.signal(Signal::TERM);
+                assert_eq!(leader.finish().code, 143);
+                assert!(!job.files.exists("success"), "{options:?} {script}");
+            }
         }
     }
 }

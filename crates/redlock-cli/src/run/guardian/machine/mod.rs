@@ -49,7 +49,6 @@ pub(super) struct Machine {
     /// The signals that the command has got from this program or from the terminal.
     signals: Vec<Signal>,
     kill: Kill,
-    log_readers: LogReaders,
     outputs: Vec<Output>,
 }
 
@@ -89,17 +88,6 @@ enum Kill {
     GivenUp,
 }
 
-/// The wait for the readers of a stopped script's output. If a daemon has inherited that output,
-/// they never exit.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum LogReaders {
-    Awaited,
-    /// Since this time, only they and daemons are left.
-    AloneSince(Duration),
-    /// That has lasted for the grace time, so they stay with the daemons.
-    LeftRunning,
-}
-
 /// An action that needs a new table.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
@@ -130,7 +118,6 @@ impl Machine {
             steps: Vec::new(),
             signals: Vec::new(),
             kill: Kill::NotPlanned,
-            log_readers: LogReaders::Awaited,
             outputs: Vec::new(),
         }
     }
@@ -199,14 +186,19 @@ impl Machine {
         // that. So `refresh` keeps it in the work, while `note_daemons` takes it for a daemon.
         if self.end.is_some() || self.sender.may_be_stopping(now) {
             self.work.refresh(table);
-            // The exception is a daemon that a signal handler has started in a new session.
-            self.sender.detach_new_daemons(&mut self.work);
+            // The exception is a daemon that a clean-up has started.
+            self.sender.detach_new_daemons(&mut self.work, now);
         } else {
             self.work.note_daemons(table);
         }
 
-        for step in mem::take(&mut self.steps) {
+        while !self.steps.is_empty() {
+            let step = self.steps.remove(0);
             self.take(step, now);
+        }
+
+        if let Some(end) = self.end {
+            self.sender.stop_sparing_if_due(end.at, now);
         }
 
         // Send the earlier signals to new orphans. If the command has ended while this table was
@@ -218,11 +210,11 @@ impl Machine {
         }
 
         self.kill_if_due(now);
-        self.log_readers = self.next_log_readers(now);
         self.explain_wait(now);
 
-        let is_ending = self.end.is_some() || self.kill != Kill::NotPlanned;
-        self.schedule.end_reading(now, self.work.size(), is_ending);
+        let is_stopping = self.sender.may_be_stopping(now);
+        self.schedule
+            .end_reading(now, self.work.size(), is_stopping);
     }
 
     pub(super) fn take_outputs(&mut self) -> Vec<Output> {
@@ -392,9 +384,17 @@ impl Machine {
     fn take(&mut self, step: Step, now: Duration) {
         match step {
             Step::Send(signal, scope) => {
+                // If a reader got the signal only with the next step, it could see the end of its
+                // input before that.
+                let mut delivery = Delivery::new(signal, scope);
+                let is_widened = self.steps.contains(&Step::Widen(signal));
+                if is_widened && self.sender.may_be_for_group(signal, now) {
+                    delivery = delivery.with_log_readers();
+                }
+
                 // `--verbose` prints each reported signal. SIGCONT only resumes the work.
                 let is_reported = signal != Signal::CONT;
-                self.send(Delivery::new(signal, scope), is_reported, now);
+                self.send(delivery, is_reported, now);
             }
             Step::SendTyped(signal) => {
                 let delivery = Delivery::new(signal, Scope::All).without_group(&self.work);
@@ -490,21 +490,6 @@ impl Machine {
         }
     }
 
-    /// Returns the state of the wait for [`LogReaders`] after a new table.
-    fn next_log_readers(&self, now: Duration) -> LogReaders {
-        if !self.work.has_daemons() || !self.sender.awaits_only_log_readers(&self.work) {
-            return LogReaders::Awaited;
-        }
-
-        match self.log_readers {
-            LogReaders::Awaited => LogReaders::AloneSince(now),
-            LogReaders::AloneSince(time) if now < time.saturating_add(self.policy.grace) => {
-                self.log_readers
-            }
-            LogReaders::AloneSince(_) | LogReaders::LeftRunning => LogReaders::LeftRunning,
-        }
-    }
-
     /// Tells the user why a stop keeps the resource locked. After a loss there is nothing to
     /// explain, because the resource is not kept locked.
     fn explain_wait(&mut self, now: Duration) {
@@ -516,14 +501,8 @@ impl Machine {
             self.notify(notice);
         }
 
-        // Name what outlives the command, unless only log readers do: the wait for these ends by
-        // itself after the grace time.
         let outlives_command = self.end.is_some_and(|end| now >= end.at + REPORT_DELAY);
-        let has_no_limit = self.log_readers == LogReaders::Awaited;
-        if outlives_command
-            && has_no_limit
-            && let Some(names) = self.work.names()
-        {
+        if outlives_command && let Some(names) = self.work.names() {
             let kill_command = self.work.kill_command();
             self.notify(Notice::Waiting {
                 names,
@@ -548,7 +527,7 @@ impl Machine {
         }
     }
 
-    /// Returns whether what a handler starts gets no signal, and may leave daemons.
+    /// Returns whether what a handler starts gets time to finish, and may leave daemons.
     fn spares_clean_up(&self) -> bool {
         match self.policy.forwarding {
             // SIGKILL for `redlock run` is the last resort against a job, so nothing new may
@@ -560,7 +539,7 @@ impl Machine {
 
     /// Returns whether processes that run on are named. cron would mail that after each run.
     const fn names_leftovers(&self) -> bool {
-        self.policy.is_watched || !self.has_lease()
+        self.policy.is_watched || !self.has_lease() || self.work.has_new_daemons()
     }
 
     /// Returns the signal that has killed the command, unless this program or a key has sent it.
@@ -592,8 +571,7 @@ impl Machine {
     }
 
     fn awaits_processes(&self) -> bool {
-        let is_over = self.work.has_ended() || self.log_readers == LogReaders::LeftRunning;
-        self.has_work() && !is_over
+        self.has_work() && !self.work.has_ended()
     }
 
     /// Returns false if the command has ended by itself. What it has left then is no work.

@@ -43,13 +43,15 @@ impl Schedule {
         self.next = Duration::MAX;
     }
 
-    /// Notes a reading that has covered this number of threads, and plans the next one. `is_ending`
-    /// says that the command has ended or that SIGKILL is planned.
-    pub(super) fn end_reading(&mut self, now: Duration, threads: u32, is_ending: bool) {
+    /// Notes a reading that has covered this number of threads, and plans the next one.
+    /// `is_stopping` says that the work may have been told to stop.
+    pub(super) fn end_reading(&mut self, now: Duration, threads: u32, is_stopping: bool) {
         // A daemon is spared by a stop only if a reading has seen it detached before. Ctrl-C
         // reaches the command directly, with no time for a reading first, so read often on a
-        // terminal. Also read often at the end, because the release waits for that.
-        let longest = if is_ending || self.has_terminal {
+        // terminal.
+        let longest = if is_stopping {
+            STOP_INTERVAL
+        } else if self.has_terminal {
             SHORT_INTERVAL
         } else {
             LONG_INTERVAL
@@ -73,7 +75,11 @@ const FIRST_INTERVAL: Duration = Duration::from_millis(20);
 /// The shortest time between two readings while processes end.
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The time between two readings on a terminal, and while the work ends.
+/// The time between two readings during a stop. One of them must show `pg_ctl` with its server, for
+/// which it waits at least 100 ms.
+const STOP_INTERVAL: Duration = Duration::from_millis(40);
+
+/// The time between two readings on a terminal.
 const SHORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time between two readings otherwise. It also limits how late a suspension of the machine is

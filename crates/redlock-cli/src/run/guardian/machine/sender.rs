@@ -57,7 +57,7 @@ impl Sender {
         now: Duration,
     ) -> Vec<Output> {
         let signal = delivery.signal();
-        let batch = delivery.begin(work);
+        let batch = delivery.begin(work, now);
 
         let sent = Some(Sent { delivery, at: now });
         if signal == Signal::KILL || STOPS.contains(&signal) {
@@ -80,11 +80,7 @@ impl Sender {
     /// Sends a signal that was just forwarded to the rest of the command's group, because it seems
     /// to have been meant for the whole group of `redlock run`.
     pub(super) fn widen(&mut self, signal: Signal, work: &mut Work, now: Duration) -> Vec<Output> {
-        // The guardian is not in the group of `redlock run`. If it has got the signal too, that was
-        // no signal for the group: its sender has chosen processes one by one, as systemd and `kill
-        // $(pidof redlock)` do. So no further process must get it.
-        let received_at = self.received_at.get(&signal.as_raw());
-        if received_at.is_some_and(|&time| now < time + REPEAT_WINDOW) {
+        if !self.may_be_for_group(signal, now) {
             return Vec::new();
         }
 
@@ -99,6 +95,24 @@ impl Sender {
             }
         }
         Vec::new()
+    }
+
+    /// Returns whether a signal can have been for the whole group of `redlock run`.
+    pub(super) fn may_be_for_group(&self, signal: Signal, now: Duration) -> bool {
+        // The guardian is not in that group. If it has got the signal too, the sender has chosen
+        // processes one by one, as systemd and `kill $(pidof redlock)` do.
+        let received_at = self.received_at.get(&signal.as_raw());
+        received_at.is_none_or(|&time| now >= time + REPEAT_WINDOW)
+    }
+
+    /// Lets a stop reach what it has spared, once the grace time has passed since both its signal
+    /// and the end of the command.
+    pub(super) fn stop_sparing_if_due(&mut self, command_end: Duration, now: Duration) {
+        if let Some(stop) = &mut self.stop
+            && now >= command_end.max(stop.at).saturating_add(self.grace)
+        {
+            stop.delivery.stop_sparing();
+        }
     }
 
     /// Sends the last signals to what their receivers have left.
@@ -116,7 +130,12 @@ impl Sender {
     }
 
     /// Takes the daemons that the clean-up of a stop has started out of the work.
-    pub(super) fn detach_new_daemons(&self, work: &mut Work) {
+    pub(super) fn detach_new_daemons(&mut self, work: &mut Work, now: Duration) {
+        // A reload may still turn out to be the stop.
+        for sent in [&mut self.stop, &mut self.reload].into_iter().flatten() {
+            sent.delivery.note_origins(work, now);
+        }
+
         if let Some(stop) = &self.stop {
             let daemons = stop.delivery.new_daemons(work);
             work.detach(&daemons);
@@ -169,11 +188,6 @@ impl Sender {
             signal: stop.delivery.signal(),
             names: stop.delivery.names_without_signal(work)?,
         })
-    }
-
-    pub(super) fn awaits_only_log_readers(&self, work: &Work) -> bool {
-        let stop = self.stop.as_ref();
-        stop.is_some_and(|stop| stop.delivery.leaves_only_log_readers(work))
     }
 
     pub(super) const fn is_stopping(&self) -> bool {

@@ -49,7 +49,8 @@ impl Notices {
             ),
             Notice::NotSignalled { signal, names } => format!(
                 "{resources}: the stop takes longer than --grace; redlock has not sent {} to \
-                 {names}. If the command does not stop its own processes, use --signal-all",
+                 {names}. That is normal while work is being finished. If the stop hangs, see the \
+                 options for signals in redlock run --help",
                 signals::name(signal.as_raw())
             ),
             Notice::LeftRunning(names) => {

@@ -13,6 +13,7 @@
 //! we lack the permission to signal it.
 
 mod clean_up;
+mod daemons;
 mod receipts;
 mod routes;
 mod scripts;
@@ -24,7 +25,8 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use clean_up::CleanUp;
+use clean_up::EarlierWork;
+use daemons::Origins;
 use receipts::Receipts;
 use routes::Router;
 
@@ -38,10 +40,18 @@ pub(crate) struct Delivery {
     scope: Scope,
     router: Router,
     receipts: Receipts,
+    /// `None` if it is not known when the work has got the signal.
+    earlier: Option<EarlierWork>,
     /// `None` if what starts after the signal is treated as all other work.
     clean_up: Option<CleanUp>,
     /// The members of the command's group when the signal was first sent.
     first_group: BTreeSet<Identity>,
+}
+
+struct CleanUp {
+    origins: Origins,
+    /// Whether it still has time to finish. Its daemons are spared afterwards too.
+    is_spared: bool,
 }
 
 /// The system calls of one round.
@@ -59,6 +69,7 @@ impl Delivery {
             scope,
             router: Router::new(signal, scope),
             receipts: Receipts::default(),
+            earlier: None,
             clean_up: None,
             first_group: BTreeSet::new(),
         }
@@ -66,14 +77,34 @@ impl Delivery {
 
     /// Leaves out the group of the command, which has got the signal from elsewhere.
     pub(crate) fn without_group(mut self, work: &Work) -> Self {
-        self.receipts.add_group(work.group());
+        self.receipts.add_group(work.group(), work);
         self
     }
 
     /// Leaves out what the handlers of the signal start from `now` on.
     pub(crate) fn without_clean_up(mut self, work: &Work, now: Duration) -> Self {
-        self.clean_up = CleanUp::expect(self.signal, work, now);
+        if work.living().any(|process| process.handles(self.signal)) {
+            let is_typed = self.receipts.contains_group(work.group());
+            self.clean_up = Some(CleanUp {
+                origins: Origins::new(work, is_typed, now),
+                is_spared: true,
+            });
+        }
         self
+    }
+
+    /// Includes the readers of logs, for a signal that is known to be for the whole group.
+    pub(crate) fn with_log_readers(mut self) -> Self {
+        self.router.include_log_readers();
+        self
+    }
+
+    /// Includes the clean-up and the readers of logs in all later rounds.
+    pub(crate) fn stop_sparing(&mut self) {
+        self.router.include_log_readers();
+        if let Some(clean_up) = &mut self.clean_up {
+            clean_up.is_spared = false;
+        }
     }
 
     pub(crate) const fn signal(&self) -> Signal {
@@ -81,7 +112,8 @@ impl Delivery {
     }
 
     /// Returns the first receivers.
-    pub(crate) fn begin(&mut self, work: &mut Work) -> Batch {
+    pub(crate) fn begin(&mut self, work: &mut Work, now: Duration) -> Batch {
+        self.earlier = Some(EarlierWork::new(work, now));
         let in_group = work
             .living()
             .filter(|process| process.group == work.group());
@@ -100,6 +132,11 @@ impl Delivery {
     /// signal itself would go on to the next step.
     pub(crate) fn follow_up(&mut self, work: &mut Work, is_late: bool) -> Batch {
         self.router.note_log_readers(work);
+        if let Some(earlier) = &self.earlier {
+            let new = work.living().filter(|process| earlier.is_new(process));
+            self.receipts.note_late_members(new);
+        }
+
         let behind_wrappers = if is_late {
             self.behind_wrappers(work)
         } else {
@@ -118,13 +155,14 @@ impl Delivery {
 
     /// Returns the further receivers of a signal that has turned out to be for the whole group.
     pub(crate) fn widen(&mut self, work: &mut Work) -> Batch {
+        self.router.include_log_readers();
         let rest = work.ids_of(|process| {
             self.first_group.contains(&process.identity()) && self.lacks_signal(process)
         });
         self.send_directly(work, &rest)
     }
 
-    /// Names the processes that `--signal-all` would have reached, and this signal has not.
+    /// Names the processes that this signal has not reached, unless it was for all.
     pub(crate) fn names_without_signal(&self, work: &Work) -> Option<String> {
         if self.scope == Scope::All {
             return None;
@@ -132,31 +170,20 @@ impl Delivery {
         list(work.living().filter(|process| self.lacks_signal(process)))
     }
 
-    /// Returns the ids of the daemons that the clean-up has started, with their descendants.
-    pub(crate) fn new_daemons(&self, work: &Work) -> BTreeSet<i32> {
-        let Some(clean_up) = &self.clean_up else {
-            return BTreeSet::new();
-        };
-
-        let mut daemons = BTreeSet::new();
-        for process in work.living() {
-            let may_be_daemon = self.is_clean_up(process) && clean_up.is_in_new_session(process);
-            // It has neither a parent nor a group leader in the work, or its parent is such a
-            // daemon. Parents are listed before their children.
-            let has_left = work.is_unattached(process) || daemons.contains(&process.parent);
-            if may_be_daemon && has_left {
-                daemons.insert(process.pid);
-            }
+    /// Notes where the processes of a new table come from, for [`new_daemons`](Self::new_daemons).
+    pub(crate) fn note_origins(&mut self, work: &Work, now: Duration) {
+        let ids = work.ids_of(|process| self.is_clean_up(process));
+        if let Some(clean_up) = &mut self.clean_up {
+            clean_up.origins.update(work, &ids, now);
         }
-        daemons
     }
 
-    /// Returns whether all that is left of the work reads the output of a script.
-    pub(crate) fn leaves_only_log_readers(&self, work: &Work) -> bool {
-        !work.has_unseen_group()
-            && work
-                .living()
-                .all(|process| self.router.is_log_reader(process))
+    /// Returns the ids of the daemons that the clean-up has started, with their descendants.
+    pub(crate) fn new_daemons(&self, work: &Work) -> BTreeSet<i32> {
+        match &self.clean_up {
+            Some(clean_up) => clean_up.origins.daemons(work),
+            None => BTreeSet::new(),
+        }
     }
 
     /// Returns whether the scope includes a process in the first round, whatever its parent does.
@@ -182,7 +209,7 @@ impl Delivery {
             return false;
         }
         if !work.has_command() {
-            return !self.is_clean_up(process);
+            return !self.is_spared(process);
         }
 
         match self.scope {
@@ -212,12 +239,23 @@ impl Delivery {
         })
     }
 
-    fn is_clean_up(&self, process: &Process) -> bool {
+    fn is_spared(&self, process: &Process) -> bool {
         let Some(clean_up) = &self.clean_up else {
             return false;
         };
+
+        let has_time = clean_up.is_spared && self.is_clean_up(process);
+        has_time || clean_up.origins.is_undecided(process)
+    }
+
+    fn is_clean_up(&self, process: &Process) -> bool {
+        let Some(earlier) = &self.earlier else {
+            return false;
+        };
         // A process that gets the signal late has started its children as ordinary work.
-        clean_up.is_new(process) && !self.router.was_below_receiver(process)
+        let is_reached =
+            self.router.was_below_receiver(process) || self.receipts.contains_by_id(process);
+        earlier.is_new(process) && !is_reached
     }
 
     fn lacks_signal(&self, process: &Process) -> bool {
@@ -232,7 +270,7 @@ impl Delivery {
 
         // Only now, because the wrapper that signals such a group may be in it.
         for group in routes.forwarded_groups {
-            self.receipts.add_group(group);
+            self.receipts.add_group(group, work);
         }
         batch
     }
@@ -249,7 +287,7 @@ impl Delivery {
         };
 
         if self.is_for_unseen_processes(work) && !self.receipts.contains_group(work.group()) {
-            self.receipts.add_group(work.group());
+            self.receipts.add_group(work.group(), work);
             batch.targets.push(Target::CommandGroup);
             batch.protected = batch.protected.or_else(|| work.protected_group_name());
         }

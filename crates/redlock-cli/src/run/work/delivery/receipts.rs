@@ -11,8 +11,11 @@ use crate::run::work::{Scope, Target, Work};
 /// The processes and groups that have got one signal.
 #[derive(Default)]
 pub(super) struct Receipts {
-    /// A process that starts in one of these later may be a part of the clean-up, so it counts too.
-    groups: BTreeSet<i32>,
+    /// The groups, with the members that the table had when they got it. A table may lack some, so
+    /// all other members count too, except those in `late_members`.
+    groups: BTreeMap<i32, BTreeSet<Identity>>,
+    /// The processes that have started in one of these groups after its signal.
+    late_members: BTreeSet<Identity>,
     processes: BTreeSet<Identity>,
 }
 
@@ -24,19 +27,37 @@ struct Group<'a> {
 
 impl Receipts {
     pub(super) fn contains(&self, process: &Process) -> bool {
-        self.contains_group(process.group) || self.processes.contains(&process.identity())
+        let identity = process.identity();
+        let was_in_group =
+            self.contains_group(process.group) && !self.late_members.contains(&identity);
+        was_in_group || self.processes.contains(&identity)
+    }
+
+    /// Returns whether a process has got the signal, and a table has shown it at that time.
+    pub(super) fn contains_by_id(&self, process: &Process) -> bool {
+        let identity = process.identity();
+        let members = self.groups.get(&process.group);
+        self.processes.contains(&identity) || members.is_some_and(|it| it.contains(&identity))
     }
 
     pub(super) fn contains_group(&self, group: i32) -> bool {
-        self.groups.contains(&group)
+        self.groups.contains_key(&group)
     }
 
     pub(super) fn add(&mut self, process: &Process) {
         self.processes.insert(process.identity());
     }
 
-    pub(super) fn add_group(&mut self, group: i32) {
-        self.groups.insert(group);
+    pub(super) fn add_group(&mut self, group: i32, work: &Work) {
+        let members = work.living().filter(|process| process.group == group);
+        self.groups
+            .insert(group, members.map(Process::identity).collect());
+    }
+
+    /// Notes which of these new processes have missed the signal for their group.
+    pub(super) fn note_late_members<'a>(&mut self, new: impl Iterator<Item = &'a Process>) {
+        let is_late = |it: &&Process| self.contains_group(it.group) && !self.contains_by_id(it);
+        self.late_members = new.filter(is_late).map(Process::identity).collect();
     }
 
     /// Adds the processes with these ids, and returns the targets that reach each of them once.
@@ -48,18 +69,15 @@ impl Receipts {
     ) -> Vec<Target> {
         let mut targets = Vec::new();
         for group in groups_in_order(work) {
-            if self.contains_group(group.id) {
-                continue;
-            }
-
-            if self.is_for_whole_group(&group, work, receivers, scope) {
-                self.add_group(group.id);
+            let has_signal = self.contains_group(group.id);
+            if !has_signal && self.is_for_whole_group(&group, work, receivers, scope) {
+                self.add_group(group.id, work);
                 targets.push(group.into_target(work));
                 continue;
             }
 
             for process in group.members {
-                if receivers.contains(&process.pid) {
+                if receivers.contains(&process.pid) && !self.contains(process) {
                     self.add(process);
                     targets.push(Target::Process(process.clone()));
                 }
@@ -133,20 +151,24 @@ fn groups_in_order(work: &Work) -> Vec<Group<'_>> {
     groups
 }
 
-/// Returns each parent before its children, and the youngest child first.
+/// Returns each parent before its children, and the youngest child first. Only a child that reads
+/// the output of its parent comes before that.
 ///
-/// A script must not see its step end, and go on to the next one. The last stage of a pipeline
-/// must not see the end of its input, and take that for success.
+/// A script must not see its step end, and go on to the next one. A consumer, such as the last
+/// stage of a pipeline, must not see the end of its input, and take that for success.
 fn processes_in_order(work: &Work) -> Vec<&Process> {
     let mut oldest_first: Vec<_> = work.living().collect();
     oldest_first.sort_by_key(|process| (process.started, process.pid));
 
     let mut stack = Vec::new();
     let mut children: BTreeMap<i32, Vec<&Process>> = BTreeMap::new();
+    let mut readers: BTreeMap<i32, Vec<&Process>> = BTreeMap::new();
     for process in oldest_first {
         // The roots are the processes without a parent in the work, which includes the command.
         if work.is_orphan(process) {
             stack.push(process);
+        } else if process.reads.is_some() {
+            readers.entry(process.parent).or_default().push(process);
         } else {
             children.entry(process.parent).or_default().push(process);
         }
@@ -154,6 +176,12 @@ fn processes_in_order(work: &Work) -> Vec<&Process> {
 
     let mut ordered = Vec::new();
     while let Some(process) = stack.pop() {
+        if let Some(readers) = readers.remove(&process.pid) {
+            stack.push(process);
+            stack.extend(readers);
+            continue;
+        }
+
         ordered.push(process);
         stack.extend(children.remove(&process.pid).unwrap_or_default());
     }

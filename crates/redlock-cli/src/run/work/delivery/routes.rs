@@ -15,8 +15,8 @@ use rustix::process::Signal;
 
 use super::receipts::Receipts;
 use super::scripts::{Forwarder, Scripts};
-use crate::run::process::signals::{STOPS, terminates};
-use crate::run::work::table::{Identity, Process};
+use crate::run::process::signals::{STOPS, ends_by_default, terminates};
+use crate::run::work::table::{Identity, Process, Stream};
 use crate::run::work::wrappers::{Reach, reach, runs_other_program, wraps};
 use crate::run::work::{GUARDIAN_NAME, Scope, Work};
 
@@ -26,9 +26,9 @@ pub(super) struct Router {
     scope: Scope,
     /// The processes that existed when the signal came to a process above them.
     below_receivers: BTreeSet<Identity>,
-    /// The readers of a script's own output, with their descendants. Without them, the script's
-    /// handler would die of SIGPIPE.
-    log_readers: BTreeSet<Identity>,
+    /// The readers of a script's standard error, with their descendants. Without them, the script's
+    /// handler would die of SIGPIPE. `None` if they are not spared.
+    log_readers: Option<BTreeSet<Identity>>,
     scripts: Scripts,
 }
 
@@ -69,36 +69,45 @@ impl Router {
             signal,
             scope,
             below_receivers: BTreeSet::new(),
-            log_readers: BTreeSet::new(),
+            log_readers: Some(BTreeSet::new()),
             scripts: Scripts::default(),
         }
     }
 
-    /// Notes the processes that read a script's output, as `tee` does after `exec > >(tee log)`, so
-    /// that they get no signal. They can be recognized only while their script lives.
+    /// Notes the processes that read a script's log, as `tee` does after `exec > >(tee log) 2>&1`,
+    /// so that they get no signal. They can be recognized only while their script lives.
     pub(super) fn note_log_readers(&mut self, work: &Work) {
+        let Some(log_readers) = &mut self.log_readers else {
+            return;
+        };
+
         for process in work.living() {
             let Some(parent) = work.parent_of(process) else {
                 continue;
             };
 
             // With `Main`, the reader of the command is spared, whatever that runs. With `Program`,
-            // only that of a shell is: in `pg_dump > >(upload)`, the reader is a child of
-            // `pg_dump`, and must be stopped.
+            // only that of a shell is, because another program decides about its children.
             let keeps_its_reader = match self.scope {
                 Scope::Main => work.is_command(parent),
                 Scope::Program => parent.is_shell,
                 Scope::Group | Scope::All => false,
             };
-            let reads_log = keeps_its_reader && process.reads_parent_output;
-            if reads_log || self.is_log_reader(parent) {
-                self.log_readers.insert(process.identity());
+            let reads_log = keeps_its_reader && process.reads == Some(Stream::Stderr);
+            if reads_log || log_readers.contains(&parent.identity()) {
+                log_readers.insert(process.identity());
             }
         }
     }
 
+    /// Treats log readers as all other processes from here on.
+    pub(super) fn include_log_readers(&mut self) {
+        self.log_readers = None;
+    }
+
     pub(super) fn is_log_reader(&self, process: &Process) -> bool {
-        self.log_readers.contains(&process.identity())
+        let readers = self.log_readers.as_ref();
+        readers.is_some_and(|readers| readers.contains(&process.identity()))
     }
 
     pub(super) fn was_below_receiver(&self, process: &Process) -> bool {
@@ -234,8 +243,16 @@ impl Router {
         // A wrapper that ignores the signal never forwards it, so we must signal its child. `time`
         // does that with SIGINT, and relies on the terminal.
         let drops_signal = program.ignores(self.signal) && runs_other_program(program, child);
+
+        // In `pg_dump > >(upload)`, the shell makes `upload` a child of `pg_dump`, which does not
+        // know of it. As an orphan, it would see the end of its input before it gets the signal.
+        let survives_signal = program.handles(self.signal) || program.ignores(self.signal);
+        let ends_program = STOPS.contains(&self.signal)
+            || (ends_by_default(self.signal.as_raw()) && !survives_signal);
+        let loses_input = ends_program && child.reads == Some(Stream::Data);
+
         match parent.route {
-            Route::Direct if drops_signal => Some(Route::Direct),
+            Route::Direct if drops_signal || loses_input => Some(Route::Direct),
             // The parent may never get the signal, so nothing is presumed even if it is a wrapper.
             Route::Unknown => self.route_of_worker(),
             _ if wraps(program, child) => Some(Route::Presumed),

@@ -22,8 +22,12 @@ impl Case {
     fn new(signal: Signal, scope: Scope, processes: &[Process]) -> Self {
         let mut work = Work::new(COMMAND);
         show(&mut work, processes);
-        let mut delivery = Delivery::new(signal, scope).without_clean_up(&work, NOW);
-        let first = ids(&delivery.begin(&mut work).targets);
+        Self::begin(Delivery::new(signal, scope), work)
+    }
+
+    fn begin(delivery: Delivery, mut work: Work) -> Self {
+        let mut delivery = delivery.without_clean_up(&work, NOW);
+        let first = ids(&delivery.begin(&mut work, NOW).targets);
         Self {
             work,
             delivery,
@@ -34,7 +38,15 @@ impl Case {
     /// Returns the receivers in a later table.
     fn then(&mut self, processes: &[Process]) -> Vec<i32> {
         show(&mut self.work, processes);
+        self.delivery.note_origins(&self.work, NOW);
         ids(&self.delivery.follow_up(&mut self.work, true).targets)
+    }
+
+    /// Returns the daemons after two tables with these processes.
+    fn daemons(&mut self, processes: &[Process]) -> Vec<i32> {
+        self.then(processes);
+        self.then(processes);
+        Vec::from_iter(self.delivery.new_daemons(&self.work))
     }
 
     fn widen(&mut self) -> Vec<i32> {
@@ -51,6 +63,11 @@ fn show(work: &mut Work, processes: &[Process]) {
 
 fn term(scope: Scope, processes: &[Process]) -> Case {
     Case::new(Signal::TERM, scope, processes)
+}
+
+/// Returns a process that has started after the signal.
+fn new(pid: i32, parent: i32) -> Process {
+    process(pid, parent).started_at(TICK)
 }
 
 fn script() -> Process {
@@ -203,9 +220,8 @@ fn child_that_a_worker_has_started_before_its_own_signal_is_no_clean_up() {
 
 #[test]
 fn daemon_of_a_clean_up_is_a_new_orphan_in_a_new_session() {
-    let new = |pid, parent| process(pid, parent).started_at(TICK);
     let mut case = term(Scope::Main, &[script(), process(101, COMMAND)]);
-    case.then(&[
+    let daemons = case.daemons(&[
         script(),
         process(101, ROOT).in_session(101),
         new(102, ROOT).in_group(102),
@@ -216,10 +232,92 @@ fn daemon_of_a_clean_up_is_a_new_orphan_in_a_new_session() {
         new(108, 105).in_session(105),
         new(109, 105),
     ]);
-    assert_eq!(
-        case.delivery.new_daemons(&case.work),
-        [105, 107, 108].into()
-    );
+    assert_eq!(daemons, [105, 107, 108]);
+}
+
+#[test]
+fn child_of_a_launcher_is_a_daemon_but_a_worker_and_its_session_are_not() {
+    let mut case = term(Scope::Main, &[script()]);
+    case.then(&[
+        script(),
+        new(101, COMMAND),
+        new(102, 101).in_session(102),
+        new(103, COMMAND).in_session(103),
+        new(104, COMMAND).in_session(104),
+        new(105, 104).in_session(104),
+    ]);
+
+    let left = [
+        new(102, ROOT).in_session(102),
+        new(103, ROOT).in_session(103),
+        new(105, ROOT).in_session(104),
+    ];
+    assert_eq!(case.daemons(&left), [102]);
+}
+
+#[test]
+fn orphan_is_a_worker_if_an_earlier_process_can_have_been_its_parent() {
+    let orphan = || new(101, ROOT).in_session(101);
+    let parent = || script().with(|it| it.stack = 7);
+    for (orphan, daemons) in [
+        (orphan(), &[][..]),
+        (orphan().fork_of(7), &[]),
+        (orphan().fork_of(8), &[101]),
+        (orphan().started_at(TICK + 1), &[101]),
+    ] {
+        let mut case = term(Scope::Main, &[parent()]);
+        // The parent has ended while this table was read.
+        case.then(&[parent(), orphan.clone()]);
+        assert_eq!(case.daemons(&[orphan]), daemons);
+    }
+}
+
+#[test]
+fn child_of_a_clean_up_that_has_got_the_signal_is_no_daemon() {
+    for scope in SPARING {
+        let mut case = term(scope, &[script()]);
+        case.delivery.stop_sparing();
+        assert_eq!(case.then(&[new(101, ROOT)]), NONE);
+        assert_eq!(case.then(&[new(101, ROOT)]).len(), 1);
+
+        case.then(&[new(101, ROOT), new(102, 101).in_session(102)]);
+        assert_eq!(case.daemons(&[new(102, ROOT).in_session(102)]), NONE);
+    }
+}
+
+#[test]
+fn launcher_can_start_between_a_key_and_the_first_table() {
+    for (started, daemons) in [(TICK - 20, &[102][..]), (TICK - 21, &[])] {
+        let parent = || process(101, COMMAND).started_at(started);
+        let mut work = Work::new(COMMAND);
+        show(&mut work, &[script(), parent()]);
+        let typed = Delivery::new(Signal::INT, Scope::All).without_group(&work);
+        let mut case = Case::begin(typed, work);
+
+        case.then(&[script(), parent(), new(102, 101)]);
+        assert_eq!(case.daemons(&[new(102, ROOT).in_session(102)]), daemons);
+    }
+}
+
+#[test]
+fn consumer_gets_the_signal_before_its_producer() {
+    let tree = |producer| {
+        [
+            producer,
+            process(101, COMMAND).consumer(),
+            process(102, 101),
+        ]
+    };
+    for (signal, producer, receivers) in [
+        (Signal::TERM, script(), &[101, COMMAND][..]),
+        (Signal::TERM, command().trapping(), &[101, COMMAND]),
+        (Signal::HUP, command(), &[101, COMMAND]),
+        (Signal::HUP, command().trapping(), &[COMMAND]),
+        (Signal::WINCH, command(), &[COMMAND]),
+    ] {
+        let case = Case::new(signal, Scope::Program, &tree(producer));
+        assert_eq!(case.first, receivers, "{signal:?}");
+    }
 }
 
 #[test]
@@ -232,11 +330,9 @@ fn reader_of_a_log_is_spared_with_its_children() {
     for scope in SPARING {
         let mut case = term(scope, &tree);
         assert_eq!(case.first, [COMMAND]);
-        assert_eq!(case.widen(), NONE);
-        assert!(!case.delivery.leaves_only_log_readers(&case.work));
+        assert_eq!(term(scope, &tree).widen(), [101, 102]);
 
         assert_eq!(case.then(&[process(102, ROOT)]), NONE);
-        assert!(case.delivery.leaves_only_log_readers(&case.work));
         assert_eq!(case.delivery.names_without_signal(&case.work), None);
     }
     assert_eq!(term(Scope::All, &tree).first, [-COMMAND]);
@@ -322,7 +418,7 @@ fn protected_wrapper_forwards_the_signal_that_the_terminal_has_sent() {
     show(&mut work, &[wrapper, process(101, COMMAND).in_group(101)]);
 
     let mut delivery = Delivery::new(Signal::INT, Scope::All).without_group(&work);
-    let batch = delivery.begin(&mut work);
+    let batch = delivery.begin(&mut work, NOW);
 
     assert_eq!(batch.targets, []);
     assert_eq!(batch.protected, None);
@@ -487,11 +583,10 @@ fn group_that_the_table_does_not_show_gets_the_signal_once() {
             });
 
             let mut delivery = Delivery::new(Signal::TERM, scope);
-            let batch = delivery.begin(&mut work);
+            let batch = delivery.begin(&mut work, NOW);
             assert_eq!(ids(&batch.targets), targets, "{scope:?}, {group:?}");
             assert_eq!(batch.protected.as_deref(), protected);
             assert_eq!(delivery.follow_up(&mut work, true).targets, []);
-            assert_eq!(delivery.leaves_only_log_readers(&work), targets.is_empty());
         }
     }
 }

@@ -173,7 +173,9 @@ fn describe(processes: &mut [Process], detail: Detail) {
         // These shells must be known, so that their commands do not get the signal twice.
         let needs_shells = needs_programs || has_inner_guardian;
         process.is_shell = needs_shells && procfs::is_shell(process.pid);
-        process.reads_parent_output = needs_programs && procfs::reads_parent_output(process);
+        if needs_programs {
+            process.reads = procfs::parent_stream(process);
+        }
 
         // A wrapper has one child, and is recognized by comparing the command lines of the two. For
         // one that can signal a whole group, the options say whether it does.

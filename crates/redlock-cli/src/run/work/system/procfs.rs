@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::Read as _;
 use std::os::unix::fs::{DirEntryExt as _, FileTypeExt as _};
 
-use crate::run::work::table::{Process, State};
+use crate::run::work::table::{Process, State, Stream};
 use crate::run::work::wrappers;
 
 /// Returns false if `/proc` is missing, or belongs to another PID namespace. There its ids name
@@ -94,21 +94,30 @@ pub(super) fn is_waiting(pid: i32) -> bool {
         .any(|name| function.contains(name))
 }
 
-/// Returns whether the standard input of a process is a pipe that is the standard output or error
-/// of its parent.
-pub(super) fn reads_parent_output(process: &Process) -> bool {
+/// Returns the stream of its parent that a process reads from a pipe, as its standard input.
+pub(super) fn parent_stream(process: &Process) -> Option<Stream> {
     let input_link = format!("/proc/{}/fd/0", process.pid);
-    let Ok(input) = fs::read_link(&input_link) else {
-        return false;
-    };
+    let input = fs::read_link(&input_link).ok()?;
 
-    let is_shared = [1, 2].iter().any(|descriptor| {
+    let is_shared = |descriptor: i32| {
         let output = fs::read_link(format!("/proc/{}/fd/{descriptor}", process.parent));
         output.is_ok_and(|output| output == input)
-    });
+    };
+    // The shell runs `tee >(upload)` as `tee /dev/fd/63`. Other descriptors may lead to workers.
+    let is_own_pipe = input.to_string_lossy().starts_with("pipe:") && !is_shared(0);
+    let is_argument = || is_own_pipe && named_descriptors(process.parent).any(is_shared);
+
+    let stream = if is_shared(2) {
+        Stream::Stderr
+    } else if is_shared(1) || is_argument() {
+        Stream::Data
+    } else {
+        return None;
+    };
 
     // The names are compared first, because `stat` blocks while a file server does not reply.
-    is_shared && fs::metadata(input_link).is_ok_and(|file| file.file_type().is_fifo())
+    let is_pipe = fs::metadata(input_link).ok()?.file_type().is_fifo();
+    is_pipe.then_some(stream)
 }
 
 /// Adds what only `/proc/PID/status` has.
@@ -125,6 +134,12 @@ pub(super) fn add_status(process: &mut Process) {
     // The signals that are both pending and blocked.
     process.held = field("ShdPnd:", 16) & field("SigBlk:", 16);
     process.wakeups = field("voluntary_ctxt_switches:", 10);
+}
+
+/// Returns the descriptors that a command line names, such as 63 for `--file=/dev/fd/63`.
+fn named_descriptors(pid: i32) -> impl Iterator<Item = i32> {
+    let words = words(pid).into_iter();
+    words.filter_map(|word| word.rsplit_once("/fd/")?.1.parse().ok())
 }
 
 /// Returns whether a file is one whose command line says which program it runs.
@@ -145,6 +160,7 @@ fn parse(line: &str) -> Option<Process> {
 
     let field = |number: usize| fields.get(number - 3);
     let threads = field(20)?.parse().ok()?;
+    let flags: u64 = field(9)?.parse().ok()?;
     Some(Process {
         pid: pid.parse().ok()?,
         name: name.to_owned(),
@@ -159,11 +175,16 @@ fn parse(line: &str) -> Option<Process> {
         session: field(6)?.parse().ok()?,
         threads,
         started: field(22)?.parse().ok()?,
+        is_fork: flags & PF_FORKNOEXEC != 0,
+        stack: field(28)?.parse().ok()?,
         ignored: field(33)?.parse().ok()?,
         handled: field(34)?.trim().parse().ok()?,
         ..Process::default()
     })
 }
+
+/// The flag of a process that has not called `exec`. `ps` shows it as 1 in its column `F`.
+const PF_FORKNOEXEC: u64 = 0x40;
 
 #[cfg(test)]
 mod tests {
@@ -178,6 +199,7 @@ mod tests {
         let process = parse(line).unwrap();
         assert_eq!((process.pid, process.started), (5, 23));
         assert_eq!((process.parent, process.group, process.session), (7, 8, 9));
+        assert_eq!((process.is_fork, process.stack), (false, 3));
         assert!(process.is_alive());
         assert!(process.handles(Signal::TERM));
         assert!(!process.handles(Signal::INT));

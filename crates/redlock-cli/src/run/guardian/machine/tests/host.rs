@@ -2,13 +2,14 @@
 //! them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 
 use redlock_tests::harness::Random;
 use rustix::process::Signal;
 
 use crate::run::guardian::messages::Status;
 use crate::run::work::Target;
-use crate::run::work::table::{GroupState, Process, State, Table};
+use crate::run::work::table::{GroupState, Process, State, Stream, Table};
 
 const INIT: i32 = 1;
 const GUARDIAN: i32 = 2;
@@ -32,6 +33,10 @@ pub(super) struct Host {
     /// The start time of the next process.
     pub(super) tick: u64,
     first_signal: Option<FirstSignal>,
+    /// The processes that have lost a child since [`Host::restart_workers`].
+    parents_of_ended: Vec<i32>,
+    /// The processes that have started so shortly before a key that they look like a clean-up.
+    near_key: BTreeSet<i32>,
 }
 
 /// The host when the work was first told to stop or to reload.
@@ -50,6 +55,11 @@ pub(super) struct Task {
     is_stuck: bool,
     pub(super) signals: Vec<Signal>,
     pub(super) mark: Mark,
+    /// The process that has forked it.
+    first_parent: i32,
+    /// How often it will still replace a child that ends.
+    restarts: u64,
+    pub(super) is_restarted: bool,
 }
 
 /// What a process was when the work was told to stop. Its children inherit that.
@@ -71,6 +81,10 @@ impl Host {
             Sight::NoProc,
             Sight::NoSubreaper,
         ]);
+        Self::with_sight(sight, random)
+    }
+
+    pub(super) fn with_sight(sight: Sight, random: &mut Random) -> Self {
         let mut host = Self {
             sight,
             tasks: BTreeMap::new(),
@@ -78,6 +92,8 @@ impl Host {
             last_pid: COMMAND - 1,
             tick: 0,
             first_signal: None,
+            parents_of_ended: Vec::new(),
+            near_key: BTreeSet::new(),
         };
         host.fork(
             &Process {
@@ -117,8 +133,44 @@ impl Host {
         }
     }
 
+    /// Lets processes replace the children that have ended, some in a new session. A process that
+    /// has got SIGTERM may exit right after that, so that no table shows it with its new child.
+    pub(super) fn restart_workers(&mut self, random: &mut Random) {
+        for pid in mem::take(&mut self.parents_of_ended) {
+            let parent = self.tasks.get_mut(&pid);
+            let Some(parent) = parent.filter(|it| it.runs() && it.restarts > 0) else {
+                continue;
+            };
+            parent.restarts -= 1;
+            let parent = parent.clone();
+
+            self.fork(&parent.process, parent.mark, random);
+            let worker = self.tasks.get_mut(&self.last_pid).unwrap();
+            worker.is_restarted = true;
+            if random.below(2) == 0 {
+                worker.process.group = self.last_pid;
+                worker.process.session = self.last_pid;
+            }
+
+            if parent.signals.contains(&Signal::TERM) && random.below(2) == 0 {
+                self.end(pid, Status::Exited(0));
+            }
+        }
+    }
+
+    /// Ends each process that has got SIGTERM, as its handler does in the end.
+    pub(super) fn finish_handlers(&mut self) {
+        for (pid, task) in self.tasks.clone() {
+            // A process that the guardian may not signal has to end by itself.
+            if task.signals.contains(&Signal::TERM) || task.process.is_protected {
+                self.end(pid, Status::Exited(0));
+            }
+        }
+    }
+
     fn fork(&mut self, parent: &Process, mark: Mark, random: &mut Random) {
         self.last_pid += 1;
+        let is_fork = random.below(2) == 0;
         let process = Process {
             pid: self.last_pid,
             started: self.tick,
@@ -126,6 +178,13 @@ impl Host {
             state: State::Running,
             handled: random.number(),
             is_shell: random.below(2) == 0,
+            is_fork,
+            stack: if is_fork {
+                parent.stack
+            } else {
+                random.number()
+            },
+            reads: *random.one_of(&[None, None, Some(Stream::Data), Some(Stream::Stderr)]),
             is_protected: random.below(20) == 0,
             ..parent.clone()
         };
@@ -140,6 +199,9 @@ impl Host {
                 is_stuck,
                 signals: Vec::new(),
                 mark,
+                first_parent: parent.pid,
+                restarts: *random.one_of(&[0, 3]),
+                is_restarted: false,
             },
         );
     }
@@ -160,6 +222,7 @@ impl Host {
             };
         }
 
+        self.parents_of_ended.push(process.parent);
         if process.parent == GUARDIAN {
             self.zombies.push((
                 Process {
@@ -191,6 +254,10 @@ impl Host {
 
         for pid in &hit {
             let task = self.tasks.get_mut(pid).unwrap();
+            if is_terminal && signal == Signal::INT && task.process.started + 20 >= self.tick {
+                self.near_key.insert(*pid);
+            }
+
             task.signals.push(signal);
             let is_handled =
                 signal != Signal::KILL && task.process.handled >> (signal.as_raw() - 1) & 1 == 1;
@@ -219,6 +286,9 @@ impl Host {
                     is_shell: false,
                     handled: 0,
                     started: 0,
+                    is_fork: false,
+                    stack: 0,
+                    reads: None,
                     ..process.clone()
                 });
             } else if parents.contains(&process.parent) {
@@ -270,8 +340,10 @@ impl Host {
         }
     }
 
-    /// Returns whether a process has started after a signal, and is in a session that looks new.
-    pub(super) fn may_be_daemon_of_clean_up(&self, process: &Process) -> bool {
+    /// Returns whether a process and its parent have started after a signal, and its session looks
+    /// new.
+    pub(super) fn may_be_daemon_of_clean_up(&self, task: &Task) -> bool {
+        let process = &task.process;
         let Some(first) = &self.first_signal else {
             return false;
         };
@@ -280,7 +352,10 @@ impl Host {
             Sight::Full | Sight::NoProc => first.sessions.contains(&process.session),
             Sight::SomeHidden | Sight::NoSubreaper => process.session == INIT,
         };
-        process.pid > first.last_pid && !is_known_session
+        let is_new = |pid| pid > first.last_pid || self.near_key.contains(&pid);
+        // The exit of a parent that no table shows looks like that of a launcher.
+        let may_be_launched = is_new(task.first_parent) || self.sight != Sight::Full;
+        is_new(process.pid) && may_be_launched && !is_known_session
     }
 
     fn processes(&self) -> impl Iterator<Item = &Process> {

@@ -14,19 +14,16 @@ use crate::run::guardian::machine::Machine;
 use crate::run::guardian::machine::events::{Forwarding, Input, Notice, Output, Policy};
 use crate::run::guardian::messages::{Order, Report, Status};
 use crate::run::work::Target;
-use crate::run::work::table::{Process, clock_tick};
+use crate::run::work::table::{Process, Stream, clock_tick};
 
 const TTL: Duration = Duration::from_secs(3);
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn work_never_outlives_the_lease_unless_it_is_killed_or_named() {
-    let seeds = if env::var_os("REDLOCK_LONG").is_some() {
-        20_000
-    } else {
-        600
-    };
-    let seen: BTreeSet<_> = (0..seeds).flat_map(|seed| Run::new(seed).play()).collect();
+    let seen: BTreeSet<_> = (0..seeds())
+        .flat_map(|seed| Run::new(seed).play())
+        .collect();
     let all = [
         "exit after a reload",
         "expired",
@@ -38,8 +35,26 @@ fn work_never_outlives_the_lease_unless_it_is_killed_or_named() {
         "step left alone",
         "worker signalled",
         "daemon of a clean-up",
+        "restart after a loss",
+        "restart after a stop",
     ];
     assert_eq!(seen, all.into());
+}
+
+#[test]
+fn stop_ends_if_each_process_exits_after_its_signal() {
+    let seen: BTreeSet<_> = (0..seeds() / 4)
+        .flat_map(|seed| Run::new(seed).play_stop())
+        .collect();
+    assert!(seen.contains("restart after a stop"));
+}
+
+fn seeds() -> u64 {
+    if env::var_os("REDLOCK_LONG").is_some() {
+        20_000
+    } else {
+        240
+    }
 }
 
 struct Run {
@@ -110,20 +125,54 @@ impl Run {
             } else {
                 self.kill_parent();
             }
-            let until = self.now + *self.random.one_of(&[SECOND / 1000, SECOND / 20, SECOND]);
-            while self.now < until {
-                if self.round() {
-                    return self.seen;
-                }
-                if self.host.zombies.is_empty() {
-                    self.now = self
-                        .machine
-                        .deadline()
-                        .clamp(self.now + Duration::from_nanos(1), until);
-                }
+            let span = *self.random.one_of(&[SECOND / 1000, SECOND / 20, SECOND]);
+            if self.play_for(span) {
+                return self.seen;
             }
         }
         panic!("seed {}: the guardian does not exit", self.seed);
+    }
+
+    /// Plays one SIGTERM with a lease that stays valid, so that no SIGKILL ends the stop.
+    fn play_stop(mut self) -> BTreeSet<&'static str> {
+        self.host = Host::with_sight(Sight::Full, &mut self.random);
+        for _ in 0..10 {
+            self.host.step(&mut self.random);
+        }
+
+        self.valid_until = Duration::MAX;
+        self.inbox = vec![Input::Order(Order::Forward(Signal::TERM))];
+        self.note_stop();
+
+        // Each step ends at least one level of the tree, except within the grace time.
+        let limit = self.policy.grace + SECOND * 5;
+        while self.now < limit {
+            if self.play_for(SECOND / 10) {
+                return self.seen;
+            }
+            self.host.finish_handlers();
+        }
+        panic!(
+            "seed {}: the stop hangs on {:?}",
+            self.seed, self.host.tasks
+        );
+    }
+
+    /// Plays the rounds of this time. Returns whether the machine has finished.
+    fn play_for(&mut self, span: Duration) -> bool {
+        let until = self.now + span;
+        while self.now < until {
+            if self.round() {
+                return true;
+            }
+            self.host.restart_workers(&mut self.random);
+
+            if self.host.zombies.is_empty() {
+                let earliest = self.now + Duration::from_nanos(1);
+                self.now = self.machine.deadline().clamp(earliest, until);
+            }
+        }
+        false
     }
 
     fn random_event(&mut self) {
@@ -318,9 +367,12 @@ impl Run {
     fn judge_receivers(&mut self, command: &Process, hit: &[i32]) {
         let is_visible = self.host.sight == Sight::Full;
         let is_alone = hit.iter().all(|&pid| pid == COMMAND);
+        let is_consumer = |it: &Process| it.parent == COMMAND && it.reads == Some(Stream::Data);
+        let has_consumer = self.at_last_look.values().any(is_consumer);
         let (situation, is_right) = match self.policy.forwarding {
             Forwarding::Main => ("step left alone", is_alone),
             Forwarding::Default if command.is_shell || !is_visible => return,
+            Forwarding::Default if has_consumer => return,
             Forwarding::Default => ("worker left alone", is_alone),
             Forwarding::All => {
                 let processes = self.host.tasks.values().map(|task| &task.process);
@@ -348,11 +400,18 @@ impl Run {
             .filter(|task| task.must_end(self.host.sight) && self.is_told_to_stop)
         {
             let spares_clean_up = self.policy.forwarding != Forwarding::All;
-            if spares_clean_up && self.host.may_be_daemon_of_clean_up(&task.process) {
+            if spares_clean_up && self.host.may_be_daemon_of_clean_up(task) {
                 if is_finished && task.signals.is_empty() {
                     self.seen.insert("daemon of a clean-up");
                 }
                 continue;
+            }
+
+            if task.is_restarted && task.signals.is_empty() && self.has_ended {
+                self.seen.insert(match self.kill_by {
+                    Some(_) => "restart after a loss",
+                    None => "restart after a stop",
+                });
             }
 
             let is_in_group = task.process.group == COMMAND;

@@ -126,7 +126,10 @@ fn worker(parent: i32) -> Process {
 }
 
 fn daemon() -> Process {
-    process(200, ROOT).in_session(200).running("daemon")
+    process(200, ROOT)
+        .in_session(200)
+        .fork_of(1)
+        .running("daemon")
 }
 
 fn service(policy: Policy) -> Rig {
@@ -232,14 +235,14 @@ fn table_is_read_when_it_is_due_and_in_the_detail_that_is_needed() {
 
     rig.after(5).order(Order::Lost);
     assert_eq!(rig.machine.tick(ms(61_000)), Some(Detail::Complete));
-    assert_eq!(rig.after(1_495).machine.deadline(), ms(61_600));
+    assert_eq!(rig.after(1_495).machine.deadline(), ms(61_540));
 }
 
 #[test]
-fn tables_follow_each_other_sooner_after_the_command_and_later_for_many_threads() {
+fn tables_follow_each_other_sooner_during_a_stop_and_later_for_many_threads() {
     assert_eq!(
-        service(POLICY).exit(&[]).after(59_995).machine.deadline(),
-        ms(60_100)
+        service(POLICY).order(STOP).after(60_000).machine.deadline(),
+        ms(60_040)
     );
 
     let mut rig = Rig::new(POLICY, &[command().with(|it| it.threads = 300)]);
@@ -545,7 +548,8 @@ fn daemon_of_a_clean_up_stays_except_with_signal_all_or_a_dead_parent() {
                 ..POLICY
             });
             rig.input(input)
-                .exit(&[daemon(), process(201, 200).in_session(201)]);
+                .exit(&[daemon(), process(201, 200).in_session(201)])
+                .after(20);
 
             let stays = forwarding != Forwarding::All && input != Input::ParentDied;
             assert_eq!(rig.is_finished(), stays, "{forwarding:?}, {input:?}");
@@ -554,35 +558,59 @@ fn daemon_of_a_clean_up_stays_except_with_signal_all_or_a_dead_parent() {
 }
 
 #[test]
-fn rest_of_a_clean_up_is_waited_for_and_killed_after_a_loss() {
-    let mut rig = service(POLICY);
-    rig.order(STOP).exit(&[process(102, ROOT), daemon()]);
-    assert_eq!(rig.receivers(Signal::TERM), NONE);
-    assert!(!rig.after(60_000).after(60_000).is_finished());
-    rig.order(Order::Lost).assert_kills_after(GRACE);
-}
-
-#[test]
-fn log_reader_is_waited_for_without_a_limit_unless_a_daemon_may_write_to_it() {
-    let mut rig = Rig::new(
-        POLICY,
-        &[command().shell().trapping(), worker(COMMAND).log_reader()],
-    );
-    assert!(
-        !rig.order(STOP)
-            .exit(&[worker(ROOT)])
+fn what_was_spared_gets_the_signal_once_after_the_grace_time() {
+    let script = || command().shell().trapping();
+    // Without a reader, the group gets the signal as a whole, before the worker starts in it.
+    for tree in [&[script()][..], &[script(), worker(COMMAND).log_reader()]] {
+        let mut rig = Rig::new(POLICY, tree);
+        rig.order(STOP)
             .after(60_000)
-            .is_finished()
-    );
+            .exit(&[worker(ROOT), daemon()]);
+        assert_eq!(rig.receivers(Signal::TERM), NONE);
+        assert_eq!(rig.after(GRACE - 6).receivers(Signal::TERM), NONE);
+        assert_eq!(rig.after(1).receivers(Signal::TERM), [101]);
 
-    rig.processes.push(daemon());
-    assert!(!rig.after(0).after(GRACE - 1).is_finished());
-    assert_eq!(rig.notices(), []);
-    assert!(rig.after(1).is_finished());
+        assert_eq!(rig.after(60_000).receivers(Signal::TERM), NONE);
+        assert!(!rig.is_finished());
+        rig.order(Order::Lost).assert_kills_after(GRACE);
+    }
 }
 
 #[test]
-fn time_beside_a_daemon_before_a_stop_does_not_end_the_wait_for_the_work() {
+fn signal_all_gives_a_clean_up_no_grace_time() {
+    let mut rig = service(Policy {
+        forwarding: Forwarding::All,
+        ..POLICY
+    });
+    rig.order(STOP).exit(&[worker(ROOT), process(102, ROOT)]);
+    assert_eq!(rig.receivers(Signal::TERM), [102]);
+}
+
+#[test]
+fn signal_for_the_group_reaches_a_log_reader_together_with_its_script() {
+    let mut rig = Rig::new(POLICY, &[command().shell(), worker(COMMAND).log_reader()]);
+    rig.machine.handle(Input::Order(STOP), rig.now);
+    rig.order(Order::Widen(Signal::TERM));
+    assert_eq!(rig.receivers(Signal::TERM), [-COMMAND]);
+}
+
+#[test]
+fn daemon_of_a_clean_up_is_always_named() {
+    for signal in [Signal::TERM, Signal::HUP] {
+        let mut rig = service(POLICY);
+        rig.order(Order::Forward(signal))
+            .exit(&[daemon()])
+            .after(20);
+        assert!(rig.is_finished());
+        assert_eq!(
+            rig.machine.last_notice(),
+            Some(Notice::LeftRunning(DAEMON.into()))
+        );
+    }
+}
+
+#[test]
+fn work_is_waited_for_as_soon_as_a_signal_from_elsewhere_has_killed_the_command() {
     let mut rig = Rig::new(POLICY, &[command(), worker(COMMAND), daemon()]);
     rig.after(0).after(GRACE);
 
