@@ -720,6 +720,7 @@ impl<S> NodeMachine<S> {
         }
 
         if is_replaceable && is_late {
+            self.releases.on_stalled();
             self.disconnect(now, Reason::Stalled);
         }
     }

@@ -36,6 +36,8 @@ pub(crate) struct PendingReleases<S> {
     pending: VecDeque<PendingRelease<S>>,
     /// Some pending releases are due, and wait for room on the connection.
     lacks_room: bool,
+    /// A release is repeated only behind fewer requests than this. Replies in time raise it.
+    max_ahead: usize,
     /// How many releases the server has replied to.
     confirmed: u64,
     /// The tokens whose only acquire the node has certainly not executed. A lease sends its
@@ -76,6 +78,7 @@ impl<S> PendingReleases<S> {
         Self {
             pending: VecDeque::new(),
             lacks_room: false,
+            max_ahead: MAX_UNANSWERED,
             confirmed: 0,
             refused: BTreeSet::new(),
             max_ttl: Duration::ZERO,
@@ -144,6 +147,11 @@ impl<S> PendingReleases<S> {
         let entry = answer.entry();
         if !entry.is_open_release() {
             return AfterTry::Done;
+        }
+
+        // A late reply does not get here, because a copy has taken the place of its release.
+        if answer.reply().is_ok() {
+            self.max_ahead = MAX_UNANSWERED.min(self.max_ahead + 1);
         }
 
         let Some(token) = entry.request.token else {
@@ -265,6 +273,12 @@ impl<S> PendingReleases<S> {
         }
     }
 
+    /// Begins with few repetitions, because the server may only be behind. If all were sent at
+    /// once, it would be late with these too, and would get them again without end.
+    pub(crate) const fn on_stalled(&mut self) {
+        self.max_ahead = AHEAD_AFTER_STALL;
+    }
+
     /// Puts up to `room` releases that are due on the connection in use, if there is one. Gives up
     /// those whose keys must have expired, and asks for a timeout for the others.
     pub(crate) fn send_due(
@@ -276,6 +290,9 @@ impl<S> PendingReleases<S> {
     ) {
         let next_scan = now.saturating_add(SCAN_INTERVAL);
         self.lacks_room = false;
+        if let Some(connection) = &connection {
+            room = room.min(self.max_ahead.saturating_sub(connection.len()));
+        }
 
         for release in mem::take(&mut self.pending) {
             if now >= release.give_up_at {
@@ -420,6 +437,9 @@ fn send<S>(now: Instant, mut entry: Entry<S>, connection: &mut Pipeline<S>, out:
 
 /// How many releases are pending at most. A manager that is closed releases all its leases at once.
 pub(crate) const MAX_PENDING: usize = 8 * MAX_UNANSWERED;
+
+/// How many releases are repeated at once after a connection has stalled.
+const AHEAD_AFTER_STALL: usize = 16;
 
 /// How many refused tokens are remembered: as many as acquires can be in flight.
 const MAX_REFUSED: usize = ROOM_FOR_ACQUIRES;
