@@ -26,6 +26,16 @@ struct DueReplies {
     /// When the reply to each request is due. A result removes the earlier requests too, because it
     /// shows a more recent state of the node than their timeouts would.
     due: BTreeMap<u64, Instant>,
+    /// The number of the newest request when the node last replied in time.
+    newest_at_reply: u64,
+}
+
+impl DueReplies {
+    /// Returns whether the node has replied to no request since this one was sent. Otherwise it is
+    /// only busy, and the timeout of this request is no outage.
+    const fn is_silent_since(&self, number: u64) -> bool {
+        number > self.newest_at_reply
+    }
 }
 
 /// A request without a result. Dropping it gives up the reply.
@@ -82,11 +92,12 @@ impl Observer {
     pub(super) fn handle_timeout(&self, now: Instant) {
         self.update(|requests| {
             let mut silent_since = None;
-            while let Some(oldest) = requests.first_entry()
+            while let Some(oldest) = requests.due.first_entry()
                 && now >= *oldest.get()
             {
-                let due = oldest.remove();
-                if silent_since.is_none_or(|since| due < since) {
+                let (number, due) = oldest.remove_entry();
+                if requests.is_silent_since(number) && silent_since.is_none_or(|since| due < since)
+                {
                     silent_since = Some(due);
                 }
             }
@@ -130,8 +141,8 @@ impl Observer {
     }
 
     /// Changes the requests under their lock, and logs the resulting event outside it.
-    fn update(&self, change: impl FnOnce(&mut BTreeMap<u64, Instant>) -> Option<HealthEvent>) {
-        let event = change(&mut lock(&self.requests).due);
+    fn update(&self, change: impl FnOnce(&mut DueReplies) -> Option<HealthEvent>) {
+        let event = change(&mut lock(&self.requests));
         if let Some(event) = event {
             event.log(&self.name);
         }
@@ -148,15 +159,26 @@ impl Expected {
 
         self.observer.update(|requests| {
             // The request is gone if it has timed out, or a later one has a result.
-            let due = requests.remove(&number)?;
+            let due = requests.due.remove(&number)?;
             if let Err(fault) = result
                 && !self.is_about_node(fault.cause())
             {
                 return None;
             }
 
+            let is_late = match result {
+                Ok(_) => now > due,
+                Err(fault) => fault.cause().kind() == CauseKind::Timeout,
+            };
+            if is_late && !requests.is_silent_since(number) {
+                return None;
+            }
+            if result.is_ok() && !is_late {
+                requests.newest_at_reply = requests.last_number;
+            }
+
             // This result is more recent than the timeouts of earlier requests would be.
-            while let Some(oldest) = requests.first_entry()
+            while let Some(oldest) = requests.due.first_entry()
                 && *oldest.key() < number
             {
                 oldest.remove();
@@ -182,9 +204,9 @@ impl Drop for Expected {
         let now = self.runtime.now();
 
         self.observer.update(|requests| {
-            let due = requests.remove(&number)?;
+            let due = requests.due.remove(&number)?;
             // A caller that gives up early shows nothing about the node.
-            if now < due {
+            if now < due || !requests.is_silent_since(number) {
                 return None;
             }
             self.observer.on_silence(due)
