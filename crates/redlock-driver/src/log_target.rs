@@ -3,6 +3,7 @@
 pub(crate) const LEASE: &str = "redlock_driver::drive::trace";
 pub(crate) const WAITING: &str = "redlock_driver::drive::waiting";
 pub(crate) const REFUSALS: &str = "redlock_driver::drive::refusals";
+pub(crate) const OVERLOAD: &str = "redlock_driver::drive::overload";
 pub(crate) const HAND_OVER: &str = "redlock_driver::drive::hand_over";
 pub(crate) const LINE: &str = "redlock_driver::contention::line";
 pub(crate) const HEALTH: &str = "redlock_driver::transport::health";

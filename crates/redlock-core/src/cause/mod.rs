@@ -43,7 +43,7 @@ pub enum CauseKind {
     Server,
     /// The command cannot have such a reply.
     UnexpectedReply,
-    /// The node already has the maximum number of commands without a reply.
+    /// This client has more calls than the node can take, so the command was not sent.
     Overloaded,
     /// The client closed the connection.
     Closed,
@@ -262,7 +262,9 @@ impl fmt::Display for Cause {
             CauseKind::Timeout => "no answer in time",
             CauseKind::Server => "server error",
             CauseKind::UnexpectedReply => "unexpected reply",
-            CauseKind::Overloaded => "too many unanswered commands",
+            CauseKind::Overloaded => {
+                "too many unanswered commands: this client has more calls than the server can take"
+            }
             CauseKind::Closed => "connection closed",
             CauseKind::NotCounted => "granted, but not counted",
             CauseKind::Quarantined => "in quarantine",
@@ -293,7 +295,10 @@ mod tests {
             (CauseKind::Timeout, "no answer in time"),
             (CauseKind::Server, "server error"),
             (CauseKind::UnexpectedReply, "unexpected reply"),
-            (CauseKind::Overloaded, "too many unanswered commands"),
+            (
+                CauseKind::Overloaded,
+                "too many unanswered commands: this client has more calls than the server can take",
+            ),
             (CauseKind::Closed, "connection closed"),
             (CauseKind::Quarantined, "in quarantine"),
             (

@@ -95,6 +95,8 @@ pub struct LeaseMachine {
     pub(super) early_end: Option<Box<EarlyEnd>>,
     pub(super) overrides: Option<Box<Overrides>>,
     pub(super) proposer: Proposer,
+    /// Each attempt waits until the driver admits it.
+    pub(super) needs_admission: bool,
     pub(super) phase: Phase,
     pub(super) round: Round,
     pub(super) nodes: Box<[NodeState]>,
@@ -141,6 +143,7 @@ impl LeaseMachine {
             early_end: None,
             overrides: None,
             proposer: Proposer::for_lease(&spec),
+            needs_admission: false,
             phase: Phase::Idle,
             round: Round::new(),
             nodes: (0..nodes).map(|_| NodeState::new()).collect(),

@@ -66,10 +66,14 @@ pub(super) struct Acquiring {
     pub(super) final_attempt: bool,
     /// Attempts that are due before this instant are left out.
     pub(super) skip_until: Instant,
+    /// How much longer attempts may wait for admission before that uses one of them up.
+    pub(super) spare_time: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Stage {
+    /// An attempt is due, and waits until the driver admits it. It has sent nothing.
+    AwaitingAdmission(DueAttempt),
     /// An attempt waits for replies.
     Attempting(Attempt),
     /// The attempt failed. The next one is due when the pause ends.
@@ -92,6 +96,14 @@ pub(super) enum Attempt {
     },
 }
 
+/// An attempt that waits for admission.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct DueAttempt {
+    pub(super) attempt: Attempt,
+    pub(super) since: Instant,
+    pub(super) until: Instant,
+}
+
 /// The time between a failed attempt and the next scheduled one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Pause {
@@ -105,6 +117,7 @@ impl Acquiring {
     /// Returns when the next stage begins without a reply.
     pub(super) const fn due(&self) -> Option<Instant> {
         match self.stage {
+            Stage::AwaitingAdmission(due) => Some(due.until),
             Stage::Attempting(_) => None,
             Stage::Pausing(pause) => Some(pause.retry_at),
             Stage::Reporting(at) => Some(at),
@@ -114,7 +127,9 @@ impl Acquiring {
     /// Returns which timer [`due`](Self::due) belongs to.
     pub(super) const fn due_kind(&self) -> TimerKind {
         match self.stage {
-            Stage::Attempting(_) | Stage::Pausing(_) => TimerKind::Retry,
+            Stage::AwaitingAdmission(_) | Stage::Attempting(_) | Stage::Pausing(_) => {
+                TimerKind::Retry
+            }
             Stage::Reporting(_) => TimerKind::Report,
         }
     }
@@ -123,7 +138,7 @@ impl Acquiring {
     pub(super) const fn pause(&self) -> Option<Pause> {
         match self.stage {
             Stage::Pausing(pause) => Some(pause),
-            Stage::Attempting(_) | Stage::Reporting(_) => None,
+            Stage::AwaitingAdmission(_) | Stage::Attempting(_) | Stage::Reporting(_) => None,
         }
     }
 

@@ -140,6 +140,7 @@ impl<R: Runtime> LeaseInner<R> {
             notification.send();
         }
         drop(effects.turn);
+        drop(effects.admitted);
         drop(effects.log_scope);
         self.notify_watcher();
 

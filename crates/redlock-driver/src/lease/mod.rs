@@ -11,6 +11,7 @@
 //! | `inner` | the mutex of a lease, and its end |
 //! | `state` | what happens under that mutex: the order in which machine and parts are asked |
 //! | `parts`, `registry` | the state of one subject each; what the leases of a manager share |
+//! | `window` | how many attempts of a manager are in flight |
 //! | `observe` | logs, counters and events |
 
 mod hand_over;
@@ -22,6 +23,7 @@ mod parts;
 mod registry;
 mod state;
 mod wait_task;
+mod window;
 
 pub(crate) use self::inner::LeaseInner;
 pub use self::observe::histogram::Histogram;

@@ -81,6 +81,7 @@ impl<R: Runtime> LeaseInner<R> {
         stopwatch: Stopwatch,
     ) -> Result<(), Error> {
         self.start_acquire(now, stopwatch, |machine, now| {
+            machine.require_admission();
             if pauses {
                 machine.acquire_after_pause(now, limit)?;
             } else {

@@ -14,10 +14,12 @@ use redlock_core::{
 
 use super::inner::LeaseInner;
 use super::observe::log;
+use super::observe::overload::is_overload;
 use super::parts::commands::LeaseCommand;
 use super::parts::completions::Operation;
 use super::state::LockedLease;
 use super::wait_task;
+use super::window::WaitingLease;
 use crate::node::Node;
 use crate::request::{ReplySink, Request, RequestId, Role, SendOptions};
 use crate::runtime::{OnDrop, Runtime, TimerKey, TimerTarget, fork};
@@ -68,6 +70,7 @@ impl<R: Runtime> LeaseInner<R> {
     /// Carries out the outputs of the machine one by one. If another thread is doing that, it takes
     /// over these too, so that commands keep their order. Returns whether this woke a caller.
     pub(super) fn drive<'a>(self: &'a Arc<Self>, mut state: LeaseGuard<'a>) -> bool {
+        state.update_admission(self.context(), self);
         if state.is_driven() {
             return false;
         }
@@ -179,6 +182,15 @@ impl<R: Runtime> LeaseInner<R> {
         woke_caller: &mut bool,
     ) -> LeaseGuard<'a> {
         let context = self.context();
+        if let Event::AcquireFailed(failure) = event
+            && is_overload(failure)
+        {
+            let now = state.now();
+            drop(state);
+            context.overload.report(now, &context.nodes, failure);
+            state = self.lock();
+        }
+
         let effects = state.on_event(context, self.spec().resource(), event);
 
         // If there is nothing to do outside the lock, it is kept.
@@ -228,6 +240,7 @@ impl<R: Runtime> LeaseInner<R> {
             self.notify_watcher();
         }
         drop(effects.permit);
+        drop(effects.admitted);
         drop(effects.log_scope);
     }
 
@@ -316,6 +329,14 @@ impl<R: Runtime> ReplySink for LeaseInner<R> {
     }
 }
 
+impl<R: Runtime> WaitingLease for LeaseInner<R> {
+    /// Leaves the attempt to the timer. So it is sent on the runtime of its caller, and after the
+    /// renewals that are due.
+    fn on_admitted(self: Arc<Self>) {
+        self.set_deadline(self.runtime().now());
+    }
+}
+
 impl<R: Runtime> TimerTarget for LeaseInner<R> {
     fn on_registered(&self, key: TimerKey) {
         self.set_timer_key(key);
@@ -338,6 +359,8 @@ impl<R: Runtime> TimerTarget for LeaseInner<R> {
         // One that is due only after `called_at` is left to the next call, because the nodes may
         // not have handled it.
         self.input_unless_settled(|state| {
+            // This comes first: under overload, an attempt gets room just before its wait ends.
+            state.on_window_timer();
             if state.is_timeout_due(called_at) {
                 state.on_timeout(state.now());
             }

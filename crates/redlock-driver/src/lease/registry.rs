@@ -9,8 +9,10 @@ use redlock_core::{Error, Event, LeaseSpec};
 
 use super::observe::histogram::Stopwatch;
 use super::observe::log::{self, LogScope};
+use super::observe::overload::OverloadReporter;
 use super::observe::refusals::Refusals;
 use super::observe::stats::Counters;
+use super::window::Windows;
 use crate::node::Node;
 use crate::runtime::{EventQueue, Runtime, TimerDriver, TimerTarget, lock};
 use crate::wait::{Lines, RecentLeases};
@@ -25,6 +27,8 @@ pub(crate) struct Context<R> {
     pub(crate) recent: RecentLeases,
     pub(crate) refusals: Refusals,
     pub(crate) events: Arc<EventQueue>,
+    pub(super) windows: Windows,
+    pub(super) overload: OverloadReporter,
 }
 
 impl<R> Context<R> {
@@ -73,6 +77,8 @@ impl<R: Runtime> Context<R> {
             recent,
             refusals,
             events: Arc::default(),
+            windows: Windows::new(),
+            overload: OverloadReporter::default(),
         }
     }
 

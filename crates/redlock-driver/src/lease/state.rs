@@ -23,6 +23,7 @@ use super::observe::histogram::Stopwatch;
 use super::observe::log::{self, LogScope, Traced};
 use super::observe::refusals::Asked;
 use super::observe::reporter::EventReporter;
+use super::parts::admission::{Admission, AdmittedLeases};
 use super::parts::awaited::AwaitedResource;
 use super::parts::commands::{InFlight, LeaseCommand, LeaseCommands};
 use super::parts::completions::{Completions, Notification, Operation};
@@ -31,6 +32,7 @@ use super::parts::timer_calls::TimerCalls;
 use super::parts::turn::LeaseTurn;
 use super::parts::wait_inbox::WaitInbox;
 use super::registry::Context;
+use super::window::{SlotEnd, WaitingLease};
 use crate::node::{Node, explain_timeouts};
 use crate::request::{Request, Role};
 use crate::runtime::{Runtime, WakeOnDrop};
@@ -51,6 +53,7 @@ pub(super) struct LockedLease {
     log_scope: Option<Arc<LogScope>>,
     commands: LeaseCommands,
     timer_calls: TimerCalls,
+    admission: Admission,
     turn: LeaseTurn,
     awaited: AwaitedResource,
     inbox: WaitInbox,
@@ -82,6 +85,8 @@ pub(super) struct OutputEffects {
     pub(super) wakes_wait_task: bool,
     /// To be dropped, which wakes the next caller.
     pub(super) permit: Option<Permit>,
+    /// To be dropped, which wakes the leases that have got room in the window.
+    pub(super) admitted: Option<AdmittedLeases>,
     /// To be dropped, which may close its span.
     pub(super) log_scope: Option<Arc<LogScope>>,
 }
@@ -90,6 +95,7 @@ pub(super) struct OutputEffects {
 pub(super) struct SettleEffects {
     pub(super) notifications: [Option<Notification>; 4],
     pub(super) turn: Turn,
+    pub(super) admitted: Option<AdmittedLeases>,
     pub(super) log_scope: Option<Arc<LogScope>>,
     pub(super) in_flight: Vec<InFlight>,
 }
@@ -123,6 +129,7 @@ impl LockedLease {
             log_scope: LogScope::current(),
             commands: LeaseCommands::new(context.nodes.len()),
             timer_calls: TimerCalls::default(),
+            admission: Admission::default(),
             turn,
             awaited: AwaitedResource::default(),
             inbox: WaitInbox::new(start),
@@ -206,6 +213,11 @@ impl LockedLease {
             LeaseState::Lost(reason) => Some(reason),
             _ => self.completions.loss(),
         }
+    }
+
+    #[inline]
+    fn operation_timeout(&self) -> Duration {
+        self.machine.spec().config().operation_timeout()
     }
 
     #[inline]
@@ -300,6 +312,8 @@ impl LockedLease {
             self.machine.cancel_hold_at_least();
         }
         self.machine.abandon(self.now);
+        self.admission
+            .on_abandoned(self.now, self.operation_timeout());
         self.completions.on_abandoned();
     }
 
@@ -312,6 +326,9 @@ impl LockedLease {
             self.machine.stop_holding(self.now);
             self.completions.on_abandoned();
         }
+
+        // No timeout would free its room in the window.
+        self.admission.leave(self.now, SlotEnd::NoReply);
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant) {
@@ -355,6 +372,7 @@ impl LockedLease {
             }
         }
 
+        self.admission.on_result(self.now, id, reply.is_ok());
         self.machine.handle_reply(self.now, id, reply);
 
         if names_resource && self.is_acquiring() {
@@ -392,6 +410,61 @@ impl LockedLease {
     /// Returns the loss of the lease as an error, or else `error`.
     fn loss_or(&self, error: Error) -> Error {
         self.completions.loss_error().unwrap_or(error)
+    }
+}
+
+/// The window of the manager.
+impl LockedLease {
+    /// Takes an attempt that has become due to the window, or removes one that has stopped waiting.
+    #[inline]
+    pub(super) fn update_admission<R>(
+        &mut self,
+        context: &Context<R>,
+        lease: &Arc<impl WaitingLease + 'static>,
+    ) {
+        match (self.machine.awaits_admission(), self.admission.is_waiting()) {
+            (true, false) => self.request_admission(context, lease),
+            (false, true) => self.admission.leave(self.now, SlotEnd::NoReply),
+            (true, true) | (false, false) => {}
+        }
+    }
+
+    /// Sends the attempt if it has got room, and frees the room of one that has timed out.
+    pub(super) fn on_window_timer(&mut self) {
+        self.admission.on_timeout(self.now);
+
+        if self
+            .admission
+            .enter_if_admitted(self.now, self.operation_timeout())
+        {
+            self.send_attempt();
+        }
+    }
+
+    fn request_admission<R>(
+        &mut self,
+        context: &Context<R>,
+        lease: &Arc<impl WaitingLease + 'static>,
+    ) {
+        let spec = self.machine.spec();
+        let window = context.windows.get(&context.nodes, spec.resource());
+        let timeout = self.operation_timeout();
+        let waiter = || {
+            let call_begun = self.now.saturating_sub(self.stopwatch.elapsed(self.now));
+            (call_begun, Arc::clone(lease) as _)
+        };
+
+        if self.admission.enter(self.now, timeout, window, waiter) {
+            self.send_attempt();
+        }
+    }
+
+    #[inline]
+    fn send_attempt(&mut self) {
+        if let Some(first) = self.machine.admit(self.now) {
+            self.admission
+                .on_sent(first, self.machine.spec().nodes().len());
+        }
     }
 }
 
@@ -548,16 +621,19 @@ impl LockedLease {
             requests_runtime = self.timer_calls.request_runtime();
         }
 
-        let new_deadline = match self.machine.next_timeout() {
-            Some((next, _)) => self.timer_calls.request_deadline(next),
-            None => None,
+        let next_timeout = match (self.machine.next_timeout(), self.admission.deadline()) {
+            (Some((of_machine, _)), Some(of_window)) => Some(of_machine.min(of_window)),
+            (Some((of_machine, _)), None) => Some(of_machine),
+            (None, of_window) => of_window,
         };
+        let new_deadline = next_timeout.and_then(|next| self.timer_calls.request_deadline(next));
 
         OutputEffects {
             new_deadline,
             requests_runtime,
             wakes_wait_task,
             permit: self.take_permit_if_done(),
+            admitted: self.admission.take_admitted(),
             log_scope: self.log_scope.take_if(|_| state == LeaseState::Idle),
         }
     }
@@ -584,10 +660,12 @@ impl LockedLease {
             context.recent.leave(series, held_until);
         }
         self.reporter.on_settled(&context.events, resource);
+        self.admission.leave(self.now, SlotEnd::NoReply);
 
         SettleEffects {
             notifications: self.completions.cancel_all(),
             turn: self.turn.take_all(),
+            admitted: self.admission.take_admitted(),
             log_scope: self.log_scope.take(),
             in_flight: self.commands.take_in_flight(),
         }

@@ -158,7 +158,10 @@ fn frozen_shard_does_not_use_up_the_limits_of_others() {
         pause(1_000).await;
         cycle(&manager.lock("{b}")).await.unwrap();
         let refused = calls.pop().unwrap().await.unwrap().unwrap_err().to_string();
-        assert!(refused.contains("too many unanswered"), "{refused}");
+        assert!(
+            refused.contains("no answer in time: shard member:1"),
+            "{refused}"
+        );
     });
 }
 

@@ -1,15 +1,13 @@
 //! Thousands of callers whose time ends together leave room for renewals.
 
 use futures_util::future::join_all;
-use redlock_driver::Error;
 
 use super::setup::{HOUR, assert_taken, attempts, hold, hold_renewed, names, simulate};
 use crate::choices::duration;
 use crate::world::handle::pause;
 
-/// Lets 5,000 callers come within 500 ms, and wait until the same moment. Returns the number of their attempts,
-/// and of the callers that found no room on the connection.
-fn wait_together(resources: usize) -> (usize, usize) {
+/// Lets 5,000 callers come within 500 ms, and wait until the same moment. Returns the number of their attempts.
+fn wait_together(resources: usize) -> usize {
     simulate(1, 2, 5, async |world, managers| {
         let names = names(resources);
         let (_held, renewed) = (
@@ -29,13 +27,7 @@ fn wait_together(resources: usize) -> (usize, usize) {
                     .await
                     .unwrap_err();
                 assert!(clock.now() <= end + 10);
-                let is_taken =
-                    matches!(&failure, Error::NotAcquired(failure) if failure.is_taken());
-                assert!(
-                    is_taken || failure.to_string().contains("too many unanswered"),
-                    "{failure}"
-                );
-                usize::from(!is_taken)
+                assert_taken(&Err(failure));
             })
         }))
         .await;
@@ -47,27 +39,25 @@ fn wait_together(resources: usize) -> (usize, usize) {
             ),
             (5_000, 5_001)
         );
-        (
-            attempts(world) - before,
-            failures.into_iter().map(Result::unwrap).sum(),
-        )
+        failures.into_iter().for_each(Result::unwrap);
+        attempts(world) - before
     })
 }
 
 #[test]
 fn callers_of_few_resources_share_their_last_attempt() {
     for resources in [1, 50] {
-        let (attempts, without_room) = wait_together(resources);
+        let attempts = wait_together(resources);
         println!("{resources} resources: {attempts} attempts");
-        assert!(attempts < 500 && without_room == 0);
+        assert!(attempts < 500);
     }
 }
 
 #[test]
 fn callers_of_as_many_resources_leave_room_for_renewals() {
     assert!(
-        wait_together(5_000).1 > 0,
-        "their last attempts fill the connection"
+        wait_together(5_000) >= 2 * 5_000,
+        "each makes its last attempt"
     );
 }
 

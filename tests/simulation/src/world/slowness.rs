@@ -1,8 +1,9 @@
-//! Makes things slow that are not down: the resolver, TLS handshakes, links and timers.
+//! Makes things slow that are not down: the resolver, TLS handshakes, links, servers and timers.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::handle::{World, pause};
@@ -46,6 +47,12 @@ pub(crate) struct Backlog {
     pub(super) last_handshake: BTreeMap<(usize, usize), (Millis, Millis)>,
     /// The resolver says that no host exists.
     pub(crate) are_names_gone: bool,
+    /// How many commands each server executes in a second. With `None`, a command takes no time.
+    pub(crate) server_rate: Option<u64>,
+    /// By how much each command is late, however many there are.
+    pub(crate) latency: Option<RangeInclusive<Millis>>,
+    /// For each server, the microsecond in which it has executed all commands so far.
+    executing_until: BTreeMap<usize, u64>,
     /// For each server, when it has done the handshakes that have arrived.
     busy_until: BTreeMap<usize, Millis>,
     /// For each client, the microsecond in which its last byte leaves.
@@ -154,6 +161,20 @@ impl State {
             *until = (*until).max(self.now * 1_000) + bytes as u64 * 1_000 / rate;
             at += *until / 1_000 - self.now;
         }
+
+        if let Some(latency) = self.backlog.latency.clone() {
+            at += self.choices.within(latency);
+        }
+
+        if let Some(rate) = self.backlog.server_rate {
+            // A script for several leases or items has two words for each, and takes as long as their commands.
+            let commands = (words.len().saturating_sub(3) / 2).max(1) as u64;
+            let begin = at.max(self.servers[server].frozen_until);
+            let until = self.backlog.executing_until.entry(server).or_default();
+            *until = (*until).max(begin * 1_000) + commands * 1_000_000 / rate;
+            at = *until / 1_000;
+        }
+
         at.max(self.backlog.busy_until.get(&server).copied().unwrap_or(0))
     }
 

@@ -6,6 +6,7 @@
 //! all nodes, and is `live` until their replies have decided it. A *cleanup* deletes our token at
 //! every node. Its replies count as votes only in a release.
 
+mod admission;
 pub(super) mod attempt_report;
 mod hint;
 mod skip;
@@ -15,7 +16,9 @@ use alloc::boxed::Box;
 
 use self::attempt_report::{AttemptFailure, AttemptReport};
 use crate::command::Vote;
-use crate::error::{AlreadyHeld, LossReason, NotAcquired, NotAcquiredReason, Obstacle, Operation};
+use crate::error::{
+    AlreadyHeld, LossReason, NotAcquired, NotAcquiredReason, Obstacle, Operation, Outcome,
+};
 use crate::id::{CommandId, NodeId};
 use crate::lease::nodes::{Tally, Verdict, VoteState, common_number};
 use crate::lease::outbox::Broadcast;
@@ -72,7 +75,11 @@ impl LeaseMachine {
                     let count_replies = false;
                     machine.start_cleanup(count_replies);
                 }
-                let quorum = machine.attempt_report().quorum;
+                let quorum = if machine.awaits_admission() {
+                    machine.unsent_report(&Outcome::NotAwaited)
+                } else {
+                    machine.attempt_report().quorum
+                };
                 machine.fail_acquire(NotAcquired {
                     reason: NotAcquiredReason::Cancelled,
                     quorum,
@@ -120,12 +127,22 @@ impl LeaseMachine {
             repetitions: 0,
             final_attempt: false,
             skip_until: Instant::EPOCH,
+            spare_time: self.spec.operation_timeout(),
         });
         Ok(())
     }
 
-    /// Starts an attempt, which is limited to the time that its hint or the [`Patience`] allows.
+    /// Starts an attempt that is due, or lets it wait for admission.
     pub(super) fn begin_attempt(&mut self, attempt: Attempt) {
+        if self.needs_admission {
+            self.await_admission(attempt);
+        } else {
+            self.send_attempt(attempt);
+        }
+    }
+
+    /// Sends an attempt, which is limited to the time that its hint or the [`Patience`] allows.
+    fn send_attempt(&mut self, attempt: Attempt) {
         let Phase::Acquiring(acquiring) = &mut self.phase else {
             return;
         };
@@ -236,6 +253,7 @@ impl LeaseMachine {
         };
 
         match acquiring.stage {
+            Stage::AwaitingAdmission(due) => self.admission_timeout(due),
             Stage::Attempting(_) => self.decide_acquire(),
             Stage::Pausing(pause) if self.now >= pause.retry_at => match acquiring.patience {
                 // No node could reply in the time that is left. Another attempt would only report
@@ -340,7 +358,10 @@ impl LeaseMachine {
                 split_votes: split_votes.saturating_add(u8::from(is_split_vote)),
             }),
             // A new pause begins, if the patience allows another attempt.
-            Stage::Attempting(Attempt::Scheduled) | Stage::Pausing(_) | Stage::Reporting(_) => {
+            Stage::Attempting(Attempt::Scheduled)
+            | Stage::AwaitingAdmission(_)
+            | Stage::Pausing(_)
+            | Stage::Reporting(_) => {
                 let retry_at = acquiring.plan_next_attempt(now, retry_delay, operation_timeout);
                 retry_at.map(|retry_at| Pause {
                     since: now,
@@ -430,7 +451,10 @@ impl LeaseMachine {
     }
 
     fn report_failure(&mut self) {
-        let report = self.final_report();
+        self.fail_with(self.final_report());
+    }
+
+    fn fail_with(&mut self, report: AttemptReport) {
         let reason = match report.obstacle() {
             Some(seen) if self.has_time_limit() => NotAcquiredReason::WaitedInVain { seen },
             Some(seen) => seen.into(),

@@ -243,6 +243,10 @@ impl<R: Runtime> Lock<R> {
     /// tenth of the operation timeout: 2.15 s by default. Behind other callers of its manager it
     /// can take one `retry_delay` more.
     ///
+    /// If the manager has more calls than the servers can take, an attempt waits before it is sent.
+    /// That adds up to one operation timeout, and each further one uses up an attempt. A call that
+    /// gets no room fails with [`CauseKind::Overloaded`](redlock_core::CauseKind::Overloaded).
+    ///
     /// If several nodes refuse the last attempt although no client has a majority, it is repeated
     /// after random pauses. That takes up to six operation timeouts more. While sentinels replace
     /// the primary, and with `replicas` until those have copied the new one, the attempts begin
@@ -278,7 +282,8 @@ impl<R: Runtime> Lock<R> {
         self.end_call(self.cooperative(call).await)
     }
 
-    /// Acquires a lease with one attempt, without waiting behind other callers.
+    /// Acquires a lease with one attempt, without waiting behind other callers of the resource.
+    /// Under overload, it waits up to one operation timeout before the attempt is sent.
     ///
     /// ```
     /// # use redlock_driver::{Error, Lock, Runtime};
@@ -318,6 +323,9 @@ impl<R: Runtime> Lock<R> {
     /// that are down may come back. The first attempt gets its whole operation timeout, even with
     /// zero. The configured number of attempts does not count. Callers of one manager take turns as
     /// for [`acquire`](Self::acquire).
+    ///
+    /// Under overload, the first attempt waits until one operation timeout before the end of this
+    /// time, and for at least one operation timeout.
     ///
     /// # Cancel safety
     /// As for [`acquire`](Self::acquire).

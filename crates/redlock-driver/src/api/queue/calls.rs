@@ -85,11 +85,13 @@ impl QueueCalls {
 
         let mut all = lock(&self.0);
         if let Some(backlog) = all.list.iter().find(|other| other.is_on(here.as_ref())) {
-            let waker = backlog.push(call);
+            let pushed = backlog.push(call);
             drop(all);
 
-            if let Some(waker) = waker {
-                waker.wake();
+            match pushed {
+                Ok(Some(waker)) => waker.wake(),
+                Ok(None) => {}
+                Err(call) => call.fail(Cause::new(CauseKind::Overloaded)),
             }
         } else {
             let backlog = Arc::new(Backlog::new(here, call));
@@ -290,11 +292,16 @@ impl Backlog {
         own.and_then(<dyn Any + Send + Sync>::downcast_ref) == here
     }
 
-    /// Adds a call, and returns the waker of the task, which must be woken under no lock.
-    fn push(&self, call: QueueCall) -> Option<Waker> {
+    /// Adds a call, and returns the waker of the task, which must be woken under no lock. Returns
+    /// the call if it is refused.
+    fn push(&self, call: QueueCall) -> Result<Option<Waker>, QueueCall> {
         let mut waiting = lock(&self.waiting);
+        if call.is_refused_behind(&waiting.calls) {
+            return Err(call);
+        }
+
         waiting.calls.push_back(call);
-        waiting.waker.take()
+        Ok(waiting.waker.take())
     }
 
     /// Fails the calls that have waited for their timeout, because the server has stopped replying.
@@ -310,11 +317,7 @@ impl Backlog {
         drop(waiting);
 
         for call in late {
-            // The caller may have dropped its future.
-            let _ = call.result.send(CallReply {
-                items: call.items.len(),
-                reply: Err(Fault::NotExecuted(cause.clone())),
-            });
+            call.fail(cause.clone());
         }
     }
 }

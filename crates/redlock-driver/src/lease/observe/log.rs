@@ -11,6 +11,7 @@ use tracing::level_filters::LevelFilter;
 use tracing::span::Entered;
 use tracing::{Span, debug, info, trace, warn};
 
+use super::overload::is_overload;
 use crate::log_target;
 
 /// What the events of one lease are logged with, besides its resource.
@@ -117,7 +118,9 @@ pub(crate) fn event(
             );
         }
         Event::AcquireFailed(cause)
-            if cause.is_taken() || cause.reason == NotAcquiredReason::Cancelled =>
+            if cause.is_taken()
+                || is_overload(cause)
+                || cause.reason == NotAcquiredReason::Cancelled =>
         {
             debug!(target: log_target::LEASE, resource, waited_ms, %cause, "not acquired");
         }

@@ -3,6 +3,7 @@
 
 pub(crate) mod histogram;
 pub(crate) mod log;
+pub(super) mod overload;
 pub(crate) mod refusals;
 pub(crate) mod reporter;
 pub(crate) mod stats;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use redlock_core::{Error, Event, ExtendError, LossReason, MachineStats, ReleaseOutcome, Reply};
 
 use super::histogram::{Histogram, Stopwatch, Times};
+use super::overload::is_overload;
 
 /// Counters of a manager, from its start. They are read one after the other, so they may not match
 /// exactly while leases are running. `stale_replies`, `clock_regressions` and `forgotten_cleanups`
@@ -29,6 +30,9 @@ pub struct Stats {
     /// [`is_unreachable`](redlock_core::NotAcquired::is_unreachable) is true for their error. They
     /// count as in [`taken`](Self::taken).
     pub unreachable: u64,
+    /// The part of [`unreachable`](Self::unreachable) that failed because this client has more
+    /// calls than the servers can take.
+    pub overloaded: u64,
     /// Failed attempts after which another attempt was made.
     pub attempts_failed: u64,
     /// Successful calls of `extend`.
@@ -96,6 +100,7 @@ pub(crate) struct Counters {
     not_acquired: AtomicU64,
     taken: AtomicU64,
     unreachable: AtomicU64,
+    overloaded: AtomicU64,
     attempts_failed: AtomicU64,
     extended: AtomicU64,
     renewed: AtomicU64,
@@ -251,6 +256,9 @@ impl Counters {
                     self.not_acquired.fetch_add(1, Ordering::Relaxed);
                 }
                 self.unreachable.fetch_add(1, Ordering::Relaxed);
+                if is_overload(failure) {
+                    self.overloaded.fetch_add(1, Ordering::Relaxed);
+                }
             }
             _ => {}
         }
@@ -294,6 +302,7 @@ impl Counters {
             not_acquired: read(&self.not_acquired),
             taken: read(&self.taken),
             unreachable: read(&self.unreachable),
+            overloaded: read(&self.overloaded),
             attempts_failed: read(&self.attempts_failed),
             extended: read(&self.extended),
             renewed: read(&self.renewed),

@@ -1,6 +1,7 @@
 //! The state that a lease keeps beside its machine. Each part owns one subject, and knows neither
 //! the machine nor the mutex around them.
 
+pub(super) mod admission;
 pub(super) mod awaited;
 pub(super) mod commands;
 pub(super) mod completions;

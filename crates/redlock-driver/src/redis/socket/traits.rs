@@ -14,11 +14,12 @@ use crate::redis::codec::PackedPipeline;
 use crate::runtime::Runtime;
 
 /// The most commands that are in flight on one connection at any time.
-pub const MAX_UNANSWERED: usize = 4 * ROOM_FOR_ACQUIRES;
+pub const MAX_UNANSWERED: usize = 2 * ROOM_FOR_ACQUIRES;
 
 /// The most commands in flight behind which an acquire is still sent. Extensions and deletes have
-/// more room.
-pub(crate) const ROOM_FOR_ACQUIRES: usize = 4_096;
+/// more room. A manager sends no more than its quorum replies to, so this bounds the memory for a
+/// node that is slower than the others.
+pub(crate) const ROOM_FOR_ACQUIRES: usize = 8_192;
 
 /// A runtime that can connect to a Redis server, so that nodes can be named by URL.
 ///

@@ -67,12 +67,10 @@ pub(crate) fn max_unanswered<S>(request: &Request, releases: &PendingReleases<S>
         // limit of other releases, such deletes would fill the room that is kept for renewals.
         Role::Release if releases.is_needless(request) => ROOM_FOR_ACQUIRES,
         // After a server has stalled, releases delete the keys that its late acquires have set.
-        Role::Release => MAX_UNANSWERED,
-        // Acquires and their deletes must not crowd out the renewals of leases that are held.
-        Role::Extend => 3 * ROOM_FOR_ACQUIRES,
+        Role::Release | Role::Extend => MAX_UNANSWERED,
         Role::Acquire => ROOM_FOR_ACQUIRES,
         // Reads and scripts without a lease must leave room for acquires and renewals.
-        Role::Other => ROOM_FOR_ACQUIRES / 2,
+        Role::Other => ROOM_FOR_ACQUIRES / 4,
     }
 }
 
@@ -101,6 +99,6 @@ mod tests {
         let requests = [read, set(1, 1), extend(1, 1), delete(1, 1)];
 
         let limits = requests.map(|request| max_unanswered(&request, &releases));
-        assert!(limits.is_sorted_by(|a, b| a < b), "{limits:?}");
+        assert_eq!(limits, [2_048, 8_192, 16_384, 16_384]);
     }
 }

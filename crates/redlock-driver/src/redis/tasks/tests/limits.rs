@@ -21,7 +21,8 @@ async fn unanswered_commands_are_bounded() {
         "it has nothing to delete"
     );
     sent.extend(
-        (0..2 * ROOM_FOR_ACQUIRES).map(|_| tokio::spawn(node.send_and_wait(&extend(1, 1_000)))),
+        (ROOM_FOR_ACQUIRES..MAX_UNANSWERED)
+            .map(|_| tokio::spawn(node.send_and_wait(&extend(1, 1_000)))),
     );
     settle_all().await;
     assert!(
@@ -32,11 +33,6 @@ async fn unanswered_commands_are_bounded() {
         node.send_and_wait(&extend(1, 1_000)).now_or_never(),
         overloaded
     );
-    sent.extend(
-        (3 * ROOM_FOR_ACQUIRES..MAX_UNANSWERED)
-            .map(|_| tokio::spawn(node.send_and_wait(&delete(1, 1_000)))),
-    );
-    settle_all().await;
     assert_eq!(
         node.send_and_wait(&delete(1, 1_000)).now_or_never(),
         overloaded
@@ -78,7 +74,8 @@ async fn waiting_commands_are_bounded() {
     let deleted = send(&node, &delete(1, 1_000)).await;
     after(50).await;
     settle_all().await;
-    assert_eq!(server.calls(0).len(), ROOM_FOR_ACQUIRES + 1);
+    assert_eq!(server.calls(0).len(), ROOM_FOR_ACQUIRES);
+    assert!(!deleted.is_finished(), "it waits for the next batch");
     drop((sent, deleted));
 }
 

@@ -1,0 +1,67 @@
+//! Reports the acquires that were not sent because their manager has too many calls.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use redlock_core::{CauseKind, Fault, Instant, NotAcquired, Outcome};
+use tracing::warn;
+
+use crate::log_target;
+use crate::node::Node;
+use crate::request::NodeState;
+use crate::runtime::lock;
+
+/// Warns of overload now and then. A line for each refused call would add to the load.
+#[derive(Default)]
+pub(crate) struct OverloadReporter {
+    warned_at: Mutex<Option<Instant>>,
+}
+
+impl OverloadReporter {
+    /// Completes a failure for which [`is_overload`] is true, and logs it if that is due. The caller
+    /// must hold no lock.
+    pub(crate) fn report(&self, now: Instant, nodes: &[Node], failure: &mut NotAcquired) {
+        // If a node is silent, attempts fill the window at any load. The caller must learn of the
+        // outage.
+        for (node, report) in nodes.iter().zip(&mut failure.quorum.nodes) {
+            if is_overloaded(&report.outcome)
+                && let Some((NodeState::Down { cause, .. }, _)) = node.health(now)
+            {
+                report.outcome = Outcome::Fault(Fault::NotExecuted(cause));
+            }
+        }
+
+        if !is_overload(failure) {
+            // The outage explains the failure, and the other nodes were not asked.
+            for report in &mut failure.quorum.nodes {
+                if is_overloaded(&report.outcome) {
+                    report.outcome = Outcome::NotAwaited;
+                }
+            }
+        } else if self.take_turn_to_warn(now) {
+            warn!(target: log_target::OVERLOAD, cause = %failure, "overloaded: calls are refused");
+        }
+    }
+
+    fn take_turn_to_warn(&self, now: Instant) -> bool {
+        let mut warned_at = lock(&self.warned_at);
+        let is_due = warned_at.is_none_or(|at| now.saturating_since(at) >= WARNING_INTERVAL);
+        if is_due {
+            *warned_at = Some(now);
+        }
+        is_due
+    }
+}
+
+/// Returns whether overload alone has prevented a quorum.
+pub(crate) fn is_overload(failure: &NotAcquired) -> bool {
+    let reports = failure.quorum.nodes.iter();
+    let with_room = reports.filter(|report| !is_overloaded(&report.outcome));
+    with_room.count() < failure.quorum.required
+}
+
+fn is_overloaded(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Fault(fault) if fault.cause().kind() == CauseKind::Overloaded)
+}
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,0 +1,254 @@
+//! Admits attempts while the window has room, and keeps the others in order. No I/O.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use redlock_core::Instant;
+
+use super::size_rules::{Sample, WindowSize};
+
+/// The attempts of a manager that are in flight to one server, and the leases `L` that wait.
+///
+/// Each lease waits once at most, and no longer than its caller.
+pub(crate) struct AcquireWindow<L> {
+    size: WindowSize,
+    /// Includes the attempts that are admitted, and that their leases have not sent yet.
+    in_flight: usize,
+    waiting: BTreeMap<WaitKey, L>,
+    last_number: u64,
+    /// How many leases have got room after a wait.
+    admitted: u64,
+    /// Until then, most of the room goes to the newest calls.
+    newest_first_until: Instant,
+}
+
+/// Orders the leases that wait. The oldest call is first, so a caller that has waited for its
+/// resource does not begin again behind all others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct WaitKey {
+    call_begun: Instant,
+    number: u64,
+}
+
+/// The room that one attempt has in the window.
+#[derive(Clone, Copy)]
+pub(crate) struct WindowSlot {
+    sent_at: Instant,
+    timeout: Duration,
+    in_flight: usize,
+}
+
+/// Why an attempt leaves the window.
+#[derive(Clone, Copy)]
+pub(crate) enum SlotEnd {
+    /// A quorum of nodes has replied, with whatever result.
+    Replied,
+    /// Too many nodes have failed or are silent, or the lease has stopped waiting for them.
+    NoReply,
+}
+
+impl<L> AcquireWindow<L> {
+    pub(crate) const fn new() -> Self {
+        Self {
+            size: WindowSize::new(),
+            in_flight: 0,
+            waiting: BTreeMap::new(),
+            last_number: 0,
+            admitted: 0,
+            newest_first_until: Instant::EPOCH,
+        }
+    }
+
+    /// Admits an attempt with this timeout, unless it has to wait.
+    #[inline]
+    pub(crate) fn try_enter(&mut self, now: Instant, timeout: Duration) -> Option<WindowSlot> {
+        if !self.waiting.is_empty() {
+            return None;
+        }
+
+        self.size.open_if_calm(now);
+        if !self.has_room() {
+            return None;
+        }
+
+        self.in_flight += 1;
+        Some(self.slot(now, timeout))
+    }
+
+    /// Lets a lease wait until [`pop_admitted`](Self::pop_admitted) returns it.
+    pub(crate) fn wait(&mut self, call_begun: Instant, lease: L) -> WaitKey {
+        self.last_number += 1;
+        let key = WaitKey {
+            call_begun,
+            number: self.last_number,
+        };
+
+        self.waiting.insert(key, lease);
+        key
+    }
+
+    /// Reserves room for the next lease that waits, and returns it.
+    #[inline]
+    pub(crate) fn pop_admitted(&mut self, now: Instant) -> Option<L> {
+        if self.waiting.is_empty() || !self.has_room() {
+            return None;
+        }
+
+        self.admitted += 1;
+        let is_for_oldest =
+            now >= self.newest_first_until || self.admitted.is_multiple_of(OLDEST_INTERVAL);
+        let (_, lease) = if is_for_oldest {
+            self.waiting.pop_first()?
+        } else {
+            self.waiting.pop_last()?
+        };
+
+        self.in_flight += 1;
+        Some(lease)
+    }
+
+    /// Returns the room that is reserved for a lease, or `None` if it still waits.
+    pub(crate) fn take_reserved(
+        &mut self,
+        key: WaitKey,
+        now: Instant,
+        timeout: Duration,
+    ) -> Option<WindowSlot> {
+        if self.waiting.contains_key(&key) {
+            return None;
+        }
+
+        self.size.postpone_opening(now, timeout);
+        Some(self.slot(now, timeout))
+    }
+
+    /// Notes that a caller has dropped its future while it waited, as at the timeout of an HTTP
+    /// request. The oldest calls would then be dropped before their replies, and none be served.
+    pub(crate) fn on_caller_gone(&mut self, now: Instant, timeout: Duration) {
+        self.newest_first_until = now.saturating_add(timeout);
+    }
+
+    /// Removes a lease that waits, or frees the room that is reserved for it.
+    pub(crate) fn cancel(&mut self, key: WaitKey) {
+        if self.waiting.remove(&key).is_none() {
+            self.in_flight -= 1;
+        }
+    }
+
+    /// Frees the room of an attempt, and learns from its time.
+    #[inline]
+    pub(crate) fn leave(&mut self, now: Instant, slot: WindowSlot, end: SlotEnd) {
+        let sample = Sample {
+            in_flight: slot.in_flight,
+            took: now.saturating_since(slot.sent_at),
+            timeout: slot.timeout,
+        };
+
+        match end {
+            _ if sample.took >= slot.timeout => {
+                self.size.on_timeout(sample, self.in_flight);
+                self.size.postpone_opening(now, slot.timeout);
+            }
+            SlotEnd::Replied => self.size.on_reply(now, sample, self.in_flight),
+            // While a node is down, callers gather. They must not all be sent when it is back.
+            SlotEnd::NoReply => self.size.postpone_opening(now, slot.timeout),
+        }
+
+        self.in_flight -= 1;
+    }
+
+    const fn has_room(&self) -> bool {
+        self.in_flight < self.size.get()
+    }
+
+    const fn slot(&self, now: Instant, timeout: Duration) -> WindowSlot {
+        WindowSlot {
+            sent_at: now,
+            timeout,
+            in_flight: self.in_flight,
+        }
+    }
+}
+
+impl WindowSlot {
+    /// Returns when the attempt leaves the window without its replies.
+    #[inline]
+    pub(crate) fn deadline(&self) -> Instant {
+        self.sent_at.saturating_add(self.timeout)
+    }
+}
+
+/// One of this many admissions is always for the oldest call, so that a standby does not starve.
+const OLDEST_INTERVAL: u64 = 8;
+
+#[cfg(test)]
+mod tests {
+    use std::iter;
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_millis(500);
+
+    fn at(millis: u64) -> Instant {
+        Instant::from_epoch(Duration::from_millis(millis))
+    }
+
+    fn fill(window: &mut AcquireWindow<char>, now: u64) -> Vec<WindowSlot> {
+        iter::from_fn(|| window.try_enter(at(now), TIMEOUT)).collect()
+    }
+
+    fn end_all(window: &mut AcquireWindow<char>, slots: Vec<WindowSlot>, now: u64) {
+        for slot in slots {
+            window.leave(at(now), slot, SlotEnd::Replied);
+        }
+    }
+
+    #[test]
+    fn oldest_call_gets_the_room_and_passes_it_on_if_it_is_cancelled() {
+        let mut window = AcquireWindow::new();
+        let slots = fill(&mut window, 9);
+        let young = window.wait(at(9), 'y');
+        let old = window.wait(at(1), 'o');
+        assert_eq!(window.pop_admitted(at(10)), None);
+
+        window.leave(at(10), slots[0], SlotEnd::NoReply);
+        assert!(window.try_enter(at(10), TIMEOUT).is_none());
+        assert_eq!(window.pop_admitted(at(10)), Some('o'));
+        assert!(window.take_reserved(young, at(10), TIMEOUT).is_none());
+
+        window.cancel(old);
+        assert_eq!(window.pop_admitted(at(10)), Some('y'));
+        assert!(window.take_reserved(young, at(10), TIMEOUT).is_some());
+        assert!(fill(&mut window, 10).is_empty());
+    }
+
+    #[test]
+    fn window_shrinks_after_timeouts_and_opens_when_it_is_calm() {
+        let mut window = AcquireWindow::new();
+        let sizes =
+            [(0, 500), (2_499, 2_500), (2_500, 2_501), (2_501, 2_502)].map(|(sent, end)| {
+                let slots = fill(&mut window, sent);
+                let size = slots.len();
+                end_all(&mut window, slots, end);
+                size
+            });
+
+        assert_eq!(sizes, [1_024, 2, 1_024, 3_072]);
+    }
+
+    #[test]
+    fn window_grows_again_at_a_server_that_stays_slow_for_each_command() {
+        let mut window = AcquireWindow::new();
+        let mut now = 0;
+        let mut size = 0;
+        for took in [1, 500].into_iter().chain([400; 25]) {
+            window.size.postpone_opening(at(now), TIMEOUT);
+            let slots = fill(&mut window, now);
+            size = slots.len();
+            now += took;
+            end_all(&mut window, slots, now);
+        }
+
+        assert!(size >= 100, "{size}");
+    }
+}

@@ -1,0 +1,220 @@
+//! Decides how many attempts to acquire may be in flight. No I/O.
+//!
+//! If a server has replied to `n` attempts within the time `took`, it can take `n * target / took`
+//! within the time `target` (Little's law). A slow reply alone does not show whether the server is
+//! behind, or only slow for each command. So the window shrinks only after a timeout.
+
+use std::time::Duration;
+
+use redlock_core::Instant;
+
+/// The size of a window, and what the replies have shown of the server.
+pub(super) struct WindowSize {
+    state: SizeState,
+    size: usize,
+    /// The time of an attempt that waits behind no others of this client.
+    round_trip: Duration,
+    /// The last attempt that has got its replies in time.
+    last_reply: Option<Sample>,
+    /// When the window opens again, unless a further attempt has to wait or fails.
+    opens_at: Instant,
+}
+
+enum SizeState {
+    /// Replies take about one round trip. The window admits a burst.
+    Open,
+    /// Replies have become slower. The window grows only to what fits into the timeout.
+    Slowed,
+    /// An attempt has timed out. Only a few are sent, until one gets its replies in time.
+    Draining,
+    /// The window follows the replies, so that they come well within the timeout.
+    Adapting(Round),
+}
+
+/// One attempt that has ended.
+#[derive(Clone, Copy)]
+pub(super) struct Sample {
+    /// How many attempts were in flight when it was sent, including itself.
+    pub(super) in_flight: usize,
+    pub(super) took: Duration,
+    pub(super) timeout: Duration,
+}
+
+/// The sums of the samples of one window. Single ones vary too much, because replies come in
+/// batches.
+#[derive(Default)]
+struct Round {
+    replies: u32,
+    in_flight: usize,
+    took: Duration,
+}
+
+impl WindowSize {
+    pub(super) const fn new() -> Self {
+        Self {
+            state: SizeState::Open,
+            size: BURST,
+            round_trip: Duration::MAX,
+            last_reply: None,
+            opens_at: Instant::EPOCH,
+        }
+    }
+
+    #[inline]
+    pub(super) const fn get(&self) -> usize {
+        match self.state {
+            SizeState::Draining => MIN_SIZE,
+            SizeState::Open | SizeState::Slowed | SizeState::Adapting(_) => self.size,
+        }
+    }
+
+    /// Forgets an overload that is over, so that the next burst does not wait.
+    #[inline]
+    pub(super) fn open_if_calm(&mut self, now: Instant) {
+        if matches!(self.state, SizeState::Open) || now < self.opens_at {
+            return;
+        }
+
+        self.state = SizeState::Open;
+        self.size = self.size.max(BURST);
+
+        // The server has kept up with all calls, so this is its usual time, even if it is slow.
+        if let Some(reply) = self.last_reply {
+            self.round_trip = reply.took;
+        }
+    }
+
+    /// Keeps the window from opening, because an attempt with this timeout has waited or failed.
+    pub(super) fn postpone_opening(&mut self, now: Instant, timeout: Duration) {
+        self.opens_at = now.saturating_add(timeout.saturating_mul(CALM_TIMEOUTS));
+    }
+
+    /// Learns from an attempt that has got its replies in time, while `in_flight` had none.
+    #[inline]
+    pub(super) fn on_reply(&mut self, now: Instant, sample: Sample, in_flight: usize) {
+        self.last_reply = Some(sample);
+
+        // An attempt that is alone shows a new round trip, unless the server has a backlog.
+        let is_alone = sample.in_flight == 1 && matches!(self.state, SizeState::Open);
+        if is_alone || sample.took < self.round_trip {
+            self.round_trip = sample.took;
+        }
+        let is_quick = sample.took - self.round_trip <= sample.timeout / 8;
+
+        match &mut self.state {
+            SizeState::Open | SizeState::Slowed if is_quick => {
+                self.state = SizeState::Open;
+                self.size = self
+                    .size
+                    .max(MAX_GROWTH * sample.in_flight)
+                    .clamp(BURST, MAX_SIZE);
+            }
+            SizeState::Open if in_flight <= FEW_ATTEMPTS => {}
+            SizeState::Open => {
+                self.state = SizeState::Slowed;
+                self.size = in_flight.max(sample.size_for(sample.timeout));
+                self.postpone_opening(now, sample.timeout);
+            }
+            SizeState::Slowed => self.size = self.size.max(sample.size_for(sample.timeout)),
+            SizeState::Draining => self.state = SizeState::Adapting(Round::default()),
+            SizeState::Adapting(round) => {
+                if let Some(mean) = round.add(sample) {
+                    self.adapt(mean);
+                }
+            }
+        }
+    }
+
+    /// Learns from an attempt that has timed out, while `in_flight` had no replies.
+    pub(super) fn on_timeout(&mut self, sample: Sample, in_flight: usize) {
+        if sample.in_flight.max(in_flight) <= FEW_ATTEMPTS {
+            return;
+        }
+
+        // If the server has only stalled, the size that has worked before is right afterwards.
+        let proven = match self.last_reply {
+            Some(reply) => reply
+                .size_for(self.target(reply.timeout))
+                .min(reply.in_flight),
+            None => MIN_SIZE,
+        };
+        self.size = self.size.min(proven).max(MIN_SIZE);
+        self.state = SizeState::Draining;
+    }
+
+    /// Sets the size from the mean of a round.
+    fn adapt(&mut self, mean: Sample) {
+        let target = self.target(mean.timeout);
+
+        if mean.took <= target {
+            // Each further acquire brings a release, whose cost shows only later. So the window
+            // grows slowly, unless the server is nearly idle.
+            let is_idle = mean.took.saturating_sub(self.round_trip) <= mean.timeout / 32;
+            let step = mean.in_flight.div_ceil(if is_idle { 2 } else { 16 });
+            self.size = self.size.max(mean.in_flight + step).min(MAX_SIZE);
+        } else if mean.in_flight <= MIN_SIZE {
+            // The smallest window is no cure, so the server has become slow for each command.
+            self.round_trip = mean.took;
+        } else {
+            self.size = self.size.min(mean.size_for(target));
+        }
+    }
+
+    /// Returns how long replies should take: halfway between the round trip and the timeout.
+    fn target(&self, timeout: Duration) -> Duration {
+        self.round_trip / 2 + timeout / 2
+    }
+}
+
+impl Sample {
+    /// Returns the size of a window whose replies would take `target`.
+    fn size_for(self, target: Duration) -> usize {
+        let factor = target.div_duration_f64(self.took).min(MAX_GROWTH as f64);
+
+        // Rounding up favours small windows, so that the clients of a server get similar shares.
+        let size = (self.in_flight as f64 * factor).ceil() as usize;
+        size.clamp(MIN_SIZE, MAX_SIZE)
+    }
+}
+
+impl Round {
+    /// Adds a sample. If that completes the round, returns its mean and begins the next.
+    fn add(&mut self, sample: Sample) -> Option<Sample> {
+        self.replies += 1;
+        self.in_flight += sample.in_flight;
+        self.took = self.took.saturating_add(sample.took);
+
+        let replies = self.replies as usize;
+        if replies < sample.in_flight {
+            return None;
+        }
+
+        let mean = Sample {
+            in_flight: self.in_flight / replies,
+            took: self.took / self.replies,
+            timeout: sample.timeout,
+        };
+        *self = Self::default();
+        Some(mean)
+    }
+}
+
+/// A server must be able to take this many attempts of each client within a timeout.
+const MIN_SIZE: usize = 2;
+
+/// If no more attempts than this are in flight, they are not the cause of late replies.
+const FEW_ATTEMPTS: usize = 8;
+
+/// The size of a window without a sign of overload. If the server cannot take such a burst, the
+/// acquires and their deletes are wasted once.
+const BURST: usize = 1_024;
+
+/// A node has room for this many acquires, and for as many releases.
+const MAX_SIZE: usize = 4_096;
+
+/// A CPU quota or a traffic shaper lets a short burst pass at full speed, so a quick reply justifies
+/// only this factor.
+const MAX_GROWTH: usize = 3;
+
+/// After this many timeouts in which no attempt has waited or failed, an overload is over.
+const CALM_TIMEOUTS: u32 = 4;
