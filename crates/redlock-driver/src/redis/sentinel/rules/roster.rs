@@ -392,13 +392,22 @@ impl Roster {
 
     /// Counts the sentinels that could take part in the election of a failover's leader.
     fn electorate(&self) -> Electorate {
+        // `SENTINEL RESET` removes stale entries, but cannot reach a failed sentinel. With its
+        // stale entries, the lists that were reset would look like those of a zone that is cut off.
+        let was_reset = self.iter().any(|it| it.replies() && it.was_reset());
+        let length_of_list = |it: &Sentinel| {
+            let stale_entries = if was_reset { it.peers_down() } else { 0 };
+            Some(it.report()?.sentinels.saturating_sub(stale_entries))
+        };
+
         // A failed sentinel's list of sentinels counts too, unless that sentinel was removed from
         // the deployment. `forget_removed` marks a removed one by forgetting its replicas.
+        // `known` has the whole lists of those that reply.
         let longest_list = self
             .sentinels
             .iter()
             .filter(|it| it.replicas().is_some())
-            .filter_map(|it| Some(it.report()?.sentinels))
+            .filter_map(length_of_list)
             .fold(self.known(), usize::max);
         let shortest_list = self.current_reports().map(|it| it.sentinels).min();
 

@@ -486,3 +486,23 @@ fn peer_is_not_present_if_any_sentinel_reports_it_as_down() {
     tell(&mut roster, 1, reply(Some("b"), &["a", "c"]));
     assert_eq!(roster.electorate().present, 2);
 }
+
+#[test]
+fn stale_entries_of_a_failed_sentinel_count_until_another_one_is_reset() {
+    for (is_down, is_reset, longest_list) in [(true, true, 3), (true, false, 4), (false, true, 4)] {
+        let mut roster = with_url(&["a:1", "b:1"]);
+        let mut last = reply(Some("b"), &["a", "c", "replaced"]);
+        last.report.sentinels = 4;
+        peers_of(&mut last)[2].is_down = is_down;
+        tell(&mut roster, 1, last);
+        fail(&mut roster, 1);
+
+        if is_reset {
+            tell_with(&mut roster, 0, |it| it.sentinels = 4);
+        }
+        tell_with(&mut roster, 0, |it| it.sentinels = 2);
+
+        let found = roster.electorate().longest_list;
+        assert_eq!(found, longest_list, "down: {is_down}, reset: {is_reset}");
+    }
+}
