@@ -91,6 +91,7 @@ impl ReplicaRule {
             let grant_votes = reports.votes(&names, WriteKind::Grant);
             let renewal_votes = reports.votes(&names, WriteKind::Renewal);
             let candidate = CandidateReplica {
+                confirms_with_priority_0: reports.confirms_with_priority_0(&names),
                 names,
                 grants: reports.count(&grant_votes),
                 renewals: reports.count(&renewal_votes),
@@ -217,6 +218,15 @@ impl Reports<'_> {
             }
         };
         self.current.iter().map(vote).collect()
+    }
+
+    /// Returns whether a sentinel that replies lists the replica with these names as in sync, and
+    /// with the priority 0.
+    fn confirms_with_priority_0(&self, names: &[Arc<str>]) -> bool {
+        let replicas = self.current.iter().flat_map(|list| list.replicas);
+        replicas
+            .filter(|replica| names.contains(&replica.name))
+            .any(|replica| replica.confirms_with_priority_0(|it| self.is_other_server(it)))
     }
 
     /// Returns whether a replica that follows this address surely does not follow the primary.

@@ -16,6 +16,8 @@ pub(super) struct CandidateReplica {
     pub(super) names: Vec<Arc<str>>,
     pub(super) grants: LeftOut,
     pub(super) renewals: LeftOut,
+    /// It has the priority 0 and is in sync, so it also confirms writes of which it is left out.
+    pub(super) confirms_with_priority_0: bool,
 }
 
 /// Whether a replica is left out of one kind of writes.
@@ -102,20 +104,32 @@ impl Candidates {
         // because it may just have joined.
         let are_names_rewritten = unlisted.len() >= 2 && unlisted.len() == confirming.len();
 
-        let mut missing = Vec::new();
-        for candidate in &self.0 {
-            let has_confirmed = candidate.names.iter().any(|it| confirming.contains(it));
-            if has_confirmed || !candidate.must_confirm(write) {
-                continue;
+        // Finds the confirmation of a replica. An unlisted address stands for one replica only.
+        let mut take_confirmation = |candidate: &CandidateReplica| {
+            if candidate.names.iter().any(|it| confirming.contains(it)) {
+                return true;
             }
 
-            // It may have confirmed under an unlisted address. Each stands for one replica only.
             let alias = unlisted
                 .iter()
                 .position(|it| are_names_rewritten || candidate.may_be_at(it));
             if let Some(index) = alias {
                 unlisted.swap_remove(index);
-            } else {
+            }
+            alias.is_some()
+        };
+
+        // A replica with the priority 0 goes on confirming while another one is promoted. It takes
+        // its address first, so that this does not count for the promoted one.
+        for candidate in &self.0 {
+            if candidate.confirms_with_priority_0 && !candidate.must_confirm(write) {
+                take_confirmation(candidate);
+            }
+        }
+
+        let mut missing = Vec::new();
+        for candidate in self.0.iter().filter(|it| it.must_confirm(write)) {
+            if !take_confirmation(candidate) {
                 missing.extend(candidate.names.first().map(|name| &**name));
             }
         }
@@ -185,6 +199,7 @@ mod tests {
             names: names(aliases, '='),
             grants: left_out,
             renewals: left_out,
+            confirms_with_priority_0: false,
         }
     }
 

@@ -88,6 +88,12 @@ impl ListedReplica {
             Contact::Silent => Opinion::RuledOut,
         }
     }
+
+    /// Returns whether the replica has the priority 0, and gets the writes of the primary.
+    pub(super) fn confirms_with_priority_0(&self, is_other_server: impl Fn(&str) -> bool) -> bool {
+        let is_in_sync = matches!(self.link.sync_state(is_other_server), SyncState::InSync);
+        self.has_priority_0 && is_in_sync && self.contact == Contact::Replies
+    }
 }
 
 /// Whether a replica gets the writes of the primary, as far as a sentinel knows.

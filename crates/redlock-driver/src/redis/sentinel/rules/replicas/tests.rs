@@ -319,3 +319,33 @@ fn names_with_one_run_id_are_one_replica() {
     }
     assert_eq!(deployment.judge("silent silent"), Always);
 }
+
+#[test]
+fn address_that_may_be_a_replica_with_priority_0_confirms_for_no_other() {
+    let grant = Write::covered_by_reports(WriteKind::Grant);
+    let aliases = ["127.0.0.2:1", "127.0.0.3:1"].map(Arc::<str>::from);
+    let by_name = ["other:1".into(), Arc::clone(&aliases[0])];
+
+    for (contact, link, is_one_enough) in [
+        (Contact::Replies, following("primary:1", false), false),
+        (Contact::Silent, following("primary:1", false), true),
+        (Contact::Replies, down_to("primary:1"), true),
+    ] {
+        let mut deployment = Deployment::new();
+        deployment.other = Some(ListedReplica {
+            has_priority_0: true,
+            contact,
+            link,
+            ..in_sync("other:1")
+        });
+        let candidates = deployment.update("ok ok");
+
+        assert_eq!(
+            candidates.have_confirmed(grant, &aliases[..1]),
+            is_one_enough
+        );
+        assert!(candidates.have_confirmed(grant, &aliases));
+        assert!(candidates.have_confirmed(grant, &by_name));
+        assert!(candidates.have_confirmed(grant, &["r:1".into()]));
+    }
+}
