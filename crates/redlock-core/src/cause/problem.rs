@@ -104,6 +104,10 @@ problems! {
     NoHost => "the cluster knows no host for it, as when cluster-announce-hostname is missing",
     /// The server that the sentinels name is a replica.
     NotPrimary => "is not a primary",
+    /// An address leads to another etcd cluster than the one in use.
+    OtherCluster,
+    /// The members of etcd are electing a leader, or are too few for that.
+    NoLeader ["etcdserver: no leader", "etcdserver: leader changed", "due to previous leader failure", "raft proposal dropped"],
     /// The sentinels are replacing the primary.
     Failover => "a failover is under way",
     /// The primary has replied, but there is no evidence in time that it is still the primary.

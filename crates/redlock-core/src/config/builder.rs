@@ -37,7 +37,7 @@ enum Drift {
 
 impl Config {
     /// Starts from the defaults: ttl 30 s, 3 attempts, 200 ms between them, drift factor 0.01,
-    /// operation timeout `min(ttl / 5, 500 ms)`, no automatic renewal.
+    /// operation timeout `min(ttl / 5, 500 ms)` or on etcd `min(ttl / 5, 2 s)`, no automatic renewal.
     pub fn builder() -> ConfigBuilder {
         ConfigBuilder::default()
     }
@@ -80,7 +80,7 @@ impl ConfigBuilder {
     }
 
     /// Sets how long to wait for the replies to a command that is sent to all nodes, at least 1 ms.
-    /// The default is `min(ttl / 5, 500 ms)`.
+    /// The default is `min(ttl / 5, 500 ms)`, and on etcd `min(ttl / 5, 2 s)`.
     ///
     /// It includes connecting, and also bounds a release. If it is too short, late replies are lost
     /// votes, and connections are replaced.
@@ -279,6 +279,7 @@ impl ConfigBuilder {
             replicas: self.replicas,
             wake_on_release: self.wake_on_release,
             fencing_by_clock: self.fencing_by_clock,
+            is_for_etcd: false,
         })
     }
 }

@@ -47,6 +47,7 @@ pub struct Config {
     pub(super) replicas: u32,
     pub(super) wake_on_release: bool,
     pub(super) fencing_by_clock: bool,
+    pub(super) is_for_etcd: bool,
 }
 
 /// Whether and how often a held lease is renewed automatically. A duration converts into
@@ -96,13 +97,31 @@ impl Config {
     }
 
     /// Returns how long to wait for the replies to a command that is sent to all nodes: as
-    /// configured, or `min(ttl / 5, 500 ms)`, but at least 1 ms.
+    /// configured, or `min(ttl / 5, 500 ms)`, but at least 1 ms. In the settings that a manager or
+    /// a lock on etcd returns, the default is `min(ttl / 5, 2 s)`.
     #[must_use]
     pub fn operation_timeout(&self) -> Duration {
         const MAX_DEFAULT: Duration = Duration::from_millis(500);
+        // A command takes a read and two writes to the disks of a majority.
+        const MAX_DEFAULT_ON_ETCD: Duration = Duration::from_secs(2);
         const MIN: Duration = Duration::from_millis(1);
+
+        let max = if self.is_for_etcd {
+            MAX_DEFAULT_ON_ETCD
+        } else {
+            MAX_DEFAULT
+        };
         self.operation_timeout
-            .unwrap_or_else(|| (self.ttl.as_duration() / 5).clamp(MIN, MAX_DEFAULT))
+            .unwrap_or_else(|| (self.ttl.as_duration() / 5).clamp(MIN, max))
+    }
+
+    /// Chooses between the defaults for etcd and those for other nodes. For the driver, and not
+    /// part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn for_etcd(mut self, is_for_etcd: bool) -> Self {
+        self.is_for_etcd = is_for_etcd;
+        self
     }
 
     /// Returns the time between two automatic renewals of a lease with this ttl, or `None` without
@@ -217,6 +236,7 @@ impl Default for Config {
             replicas: 0,
             wake_on_release: true,
             fencing_by_clock: false,
+            is_for_etcd: false,
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::node::transport::Transport;
 pub(crate) struct Abilities {
     /// A Redis server is behind it, which takes any command and any Lua script.
     pub(crate) is_redis: bool,
+    pub(crate) is_etcd: bool,
     /// The driver opens the connections. They never repeat an acquire that may have been executed.
     pub(crate) is_managed: bool,
     pub(crate) supports_extras: bool,
@@ -37,6 +38,7 @@ impl Abilities {
     /// A server, a Sentinel deployment or a cluster that is given by its address.
     pub(super) const ADDRESS: Self = Self {
         is_redis: true,
+        is_etcd: false,
         is_managed: true,
         supports_extras: true,
         supports_several_resources: true,
@@ -82,6 +84,7 @@ impl Abilities {
 
     const NONE: Self = Self {
         is_redis: false,
+        is_etcd: false,
         is_managed: false,
         supports_extras: false,
         supports_several_resources: false,
@@ -100,6 +103,7 @@ impl Abilities {
     /// Asks a transport for its abilities.
     pub(super) fn of(transport: &impl Transport) -> Self {
         Self {
+            is_etcd: transport.is_etcd(),
             supports_extras: transport.supports_extras(),
             supports_several_resources: transport.supports_several_resources(),
             supports_holders: transport.is_etcd(),

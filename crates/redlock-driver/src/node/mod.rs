@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
-use redlock_core::{Cause, CauseKind, Fault, Instant, Reply, printable};
+use redlock_core::{Cause, CauseKind, Fault, Instant, Problem, Reply, printable};
 
 use self::abilities::Abilities;
 pub(crate) use self::backend::SendAsScript;
@@ -293,6 +293,11 @@ impl Node {
     pub(crate) fn had_failover(&self, span: Duration) -> bool {
         self.peek_backend()
             .is_some_and(|backend| backend.had_failover(span))
+    }
+
+    /// Returns why a transport uses its previous credentials or certificates, if it does.
+    pub(crate) fn provider_failure(&self, problem: Problem) -> Option<Cause> {
+        self.peek_backend()?.provider_failure(problem)
     }
 
     /// Lets a user's transport look for problems, or checks that all sentinels can be asked.

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use futures_util::stream::{Empty, Stream};
 use redlock_core::{
-    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, HolderInfo, Instant, Reply,
+    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, HolderInfo, Instant, Problem,
+    Reply,
 };
 
 use super::Node;
@@ -156,6 +157,14 @@ pub trait Transport: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
         let _ = (key, deadline);
         future::ready(Err(Fault::NotExecuted(Cause::new(CauseKind::Rejected))))
+    }
+
+    /// Returns why the node uses its previous credentials, for [`Problem::NoCredentials`], or its
+    /// previous certificates, for [`Problem::NoCertificates`].
+    #[doc(hidden)]
+    fn provider_failure(&self, problem: Problem) -> Option<Cause> {
+        let _ = problem;
+        None
     }
 
     /// Resolves when the node has finished its clean-up. A manager waits for that before it calls

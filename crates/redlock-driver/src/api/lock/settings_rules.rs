@@ -13,7 +13,9 @@ impl<R: Runtime> Lock<R> {
     /// Builds the description of this lock's leases, or fails with the first setting that cannot
     /// work.
     pub(super) fn build_spec(&self) -> Result<LeaseSpec, Error> {
-        let config = self.builder.clone().build()?;
+        let nodes = &self.acquirer.context().nodes;
+        let has_etcd = nodes.iter().any(|node| node.abilities().is_etcd);
+        let config = self.builder.clone().build()?.for_etcd(has_etcd);
         if self.resources().is_empty() {
             let field = "the number of resources";
             return Err(ConfigError::Zero { field }.into());

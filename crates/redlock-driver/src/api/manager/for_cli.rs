@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::{join, join_all};
-use redlock_core::{Cause, CauseKind, Error, Instant, Reply};
+use redlock_core::{Cause, CauseKind, Error, Instant, Problem, Reply};
 
 use super::Manager;
 use crate::api::holder::reader::send_until_deadline;
@@ -36,26 +36,22 @@ impl<R: Runtime> Manager<R> {
     /// Returns why the node with this index connects with its previous credentials, if it does.
     #[must_use]
     pub fn credentials_failure(&self, node: usize) -> Option<Cause> {
-        self.nodes()
-            .get(node)?
-            .usable_endpoint()?
-            .settings()
-            .login
-            .as_ref()?
-            .failure()
+        let node = self.nodes().get(node)?;
+        let Some(endpoint) = node.usable_endpoint() else {
+            return node.provider_failure(Problem::NoCredentials);
+        };
+        endpoint.settings().login.as_ref()?.failure()
     }
 
     /// Returns why the node with this index connects with its previous certificates, if it does.
     #[cfg(feature = "certificates")]
     #[must_use]
     pub fn certificates_failure(&self, node: usize) -> Option<String> {
-        self.nodes()
-            .get(node)?
-            .usable_endpoint()?
-            .settings()
-            .certificates
-            .as_ref()?
-            .failure()
+        let node = self.nodes().get(node)?;
+        let Some(endpoint) = node.usable_endpoint() else {
+            return Some(node.provider_failure(Problem::NoCertificates)?.brief());
+        };
+        endpoint.settings().certificates.as_ref()?.failure()
     }
 
     /// Returns the replies of each node to `GET` and `PTTL`, within the operation timeout. It uses

@@ -126,6 +126,7 @@ impl<R: Runtime> Manager<R> {
         counters: Counters,
     ) -> Result<Self, ConfigError> {
         let names: Arc<[_]> = nodes.iter().map(|node| Arc::clone(node.name())).collect();
+        let config = config.for_etcd(nodes.iter().any(|node| node.abilities().is_etcd));
         // This checks the settings once. Each lock replaces the placeholder with its own resource.
         let spec = LeaseSpec::new("resource", names, config)?;
         let context = Arc::new(Context::new(runtime, nodes, counters));

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use redlock_core::{Cause, CauseKind, Operation, printable, with_address};
+use redlock_core::{Cause, CauseKind, Operation, Problem, printable, with_address};
 
 use super::finding::{Finding, FindingKind};
 use super::trial::KEY;
@@ -76,6 +76,9 @@ impl FindingKind {
             }
             Self::SlowConnection { .. } => {
                 "speed up that step, or let the first call wait: with acquire_within, --wait, or a longer timeout".to_owned()
+            }
+            Self::CheckFailed { cause } if cause.problem() == Problem::OtherCluster => {
+                "stop the members of the other cluster, or remove their addresses".to_owned()
             }
             Self::CheckFailed { .. } => "see the documentation of its transport".to_owned(),
             Self::ShortTtl { .. } => "choose a longer ttl, or accept that a resource stays locked for longer after a \

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use redlock_core::{Cause, Fault, Instant, Reply};
+use redlock_core::{Cause, Fault, Instant, Problem, Reply};
 
 pub(crate) use self::claims::SendAsScript;
 use self::health::Observer;
@@ -64,6 +64,10 @@ pub(super) trait Backend: Send + Sync {
 
     fn had_failover(&self, _: Duration) -> bool {
         false
+    }
+
+    fn provider_failure(&self, _: Problem) -> Option<Cause> {
+        None
     }
 
     fn watch(&self, _: &Arc<str>) -> Option<Box<dyn KeyWatch>> {

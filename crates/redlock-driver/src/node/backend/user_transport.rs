@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, Stream as _};
-use redlock_core::{Cause, CommandExtras, Instant};
+use redlock_core::{Cause, CommandExtras, Instant, Problem};
 
 use super::tasks::{Order, ReplyFuture, RequestTasks};
 use super::{Backend, BackendOptions};
@@ -89,6 +89,10 @@ impl<T: Transport> Backend for UserTransport<T> {
 
     fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>) {
         (self.tasks.state(now, None), None)
+    }
+
+    fn provider_failure(&self, problem: Problem) -> Option<Cause> {
+        self.transport.provider_failure(problem)
     }
 
     fn watch(&self, key: &Arc<str>) -> Option<Box<dyn KeyWatch>> {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{CauseKind, Config};
+use redlock_core::{CauseKind, Config, Problem};
 
 use super::facts::{AOF_ENABLED, Eviction, NodeFacts, Role, ServerFacts};
 use super::finding::{Finding, FindingKind, Severity};
@@ -62,6 +62,17 @@ pub(super) fn check(
 /// Reports what a node's own check has found: of a user's transport, or of its sentinels. Also
 /// warns if the node keeps keys for longer than the ttl.
 fn check_transport(node: &NodeFacts, tried: &Tried, config: &Config, findings: &mut Vec<Finding>) {
+    // Each of two clusters grants the same lease, whatever the trial lease has shown.
+    if let Err(cause) = &node.check
+        && cause.problem() == Problem::OtherCluster
+    {
+        let kind = FindingKind::CheckFailed {
+            cause: cause.clone(),
+        };
+        findings.push(Finding::at(&node.name, Severity::Error, kind));
+        return;
+    }
+
     let mut warn = |kind| findings.push(Finding::at(&node.name, Severity::Warning, kind));
 
     // If the trial lease has failed too, only that failure is reported.
