@@ -3,18 +3,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_driver::{Cause, CauseKind, Runtime as _};
+use redlock_driver::{Cause, CauseKind, Problem, Runtime as _};
 
 use crate::api::{StatusRequest, StatusResponse};
 use crate::cluster::{CallError, Cluster};
 
-/// Asks all members how they are. Fails if one of them does not reply, has an alarm, or is too old.
+/// Asks all members how they are. Fails if one of them does not reply, has an alarm, is too old, or
+/// belongs to another cluster.
 pub(crate) async fn check(cluster: Arc<Cluster>) -> Result<(), Cause> {
     let end = cluster.runtime().now().saturating_add(TIMEOUT);
     let statuses = cluster
         .call_each(&StatusRequest {}, end)
         .await
         .map_err(|error| error.cause)?;
+
+    let mut errors = statuses
+        .iter()
+        .filter_map(|(_, status)| status.as_ref().err());
+    let has_other_cluster = errors.any(|error| error.cause.problem() == Problem::OtherCluster);
 
     let problems: Vec<_> = statuses
         .into_iter()
@@ -24,7 +30,11 @@ pub(crate) async fn check(cluster: Arc<Cluster>) -> Result<(), Cause> {
         return Ok(());
     }
 
-    Err(Cause::with_detail(CauseKind::Server, problems.join("; ")))
+    let cause = Cause::with_detail(CauseKind::Server, problems.join("; "));
+    if has_other_cluster {
+        return Err(cause.with_problem(Problem::OtherCluster));
+    }
+    Err(cause)
 }
 
 /// Describes what is wrong with a member that has replied this to a request for its status.
@@ -38,22 +48,23 @@ fn problem(status: Result<StatusResponse, CallError>) -> Option<String> {
         Ok(StatusResponse { version, .. }) => {
             let minimum = upgrade_for(&version)?;
             Some(format!(
-                "etcd does not recommend version {version} for production: upgrade to {minimum} or later"
+                "version {version} can repeat fencing tokens after a crash: upgrade to {minimum} or later"
             ))
         }
     }
 }
 
-/// Returns the minimum that etcd recommends (`CHANGELOG/README.md`), if this version is older.
+/// Returns the first version whose revisions never go back, if this version is older.
 ///
-/// Before 3.5.6, a crash may leave members with different revisions, which are the fencing tokens.
+/// Revisions are the fencing tokens, and a crash during a compaction can lower them:
+/// <https://github.com/etcd-io/etcd/issues/17780>.
 fn upgrade_for(version: &str) -> Option<&'static str> {
     let mut numbers = version
         .split(['.', '-', '+'])
         .map_while(|number| number.parse::<u32>().ok());
     match (numbers.next()?, numbers.next()?, numbers.next()?) {
-        (3, ..4, _) | (3, 4, ..22) => Some("3.4.22"),
-        (3, 5, ..6) => Some("3.5.6"),
+        (3, ..4, _) | (3, 4, ..32) => Some("3.4.32"),
+        (3, 5, ..14) => Some("3.5.14"),
         _ => None,
     }
 }
@@ -67,17 +78,18 @@ mod tests {
     #[test]
     fn each_problem_is_described() {
         let status = |version: &str, errors: &[&str]| StatusResponse {
+            header: None,
             version: version.to_owned(),
             errors: errors.iter().map(|error| (*error).to_owned()).collect(),
         };
-        for version in ["3.4.22", "3.5.6", "3.5.30", "3.6.0", "4.0.0", "unknown"] {
+        for version in ["3.4.32", "3.5.14", "3.5.30", "3.6.0", "4.0.0", "unknown"] {
             assert_eq!(problem(Ok(status(version, &[]))), None);
         }
         for (version, minimum) in [
-            ("3.3.27", "3.4.22"),
-            ("3.4.21", "3.4.22"),
-            ("3.5.0-rc.1", "3.5.6"),
-            ("3.5.5", "3.5.6"),
+            ("3.3.27", "3.4.32"),
+            ("3.4.31", "3.4.32"),
+            ("3.5.0-rc.1", "3.5.14"),
+            ("3.5.13", "3.5.14"),
         ] {
             assert!(
                 problem(Ok(status(version, &[]))).is_some_and(|text| text.contains(minimum)),

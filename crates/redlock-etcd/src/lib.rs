@@ -44,8 +44,9 @@ mod cluster;
 mod keys;
 mod line;
 mod node;
+mod provider;
 mod reader;
-#[cfg(feature = "tls")]
+#[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 mod tls;
 mod transport;
 mod watch;

@@ -1,13 +1,19 @@
 //! An etcd cluster as the node of a manager.
 
-use std::fmt;
+use std::{fmt, io};
 
+use futures_util::TryFutureExt as _;
 use redlock_driver::{ConfigError, IntoNode, Node, Transport};
 use redlock_tokio::Tokio;
 use tonic::transport::Endpoint;
+#[cfg(feature = "tls")]
+use tonic::transport::{Certificate, Identity};
 
+use crate::api::AuthenticateRequest;
 use crate::cluster::{Auth, Cluster};
+use crate::provider::Provider;
 use crate::reader::KeyReader;
+use crate::tls::Tls;
 use crate::transport::EtcdTransport;
 
 /// An etcd cluster, as the only node of a manager.
@@ -24,24 +30,22 @@ use crate::transport::EtcdTransport;
 #[derive(Clone)]
 pub struct EtcdNode {
     members: Vec<String>,
-    user: Option<(String, String)>,
-    #[cfg(feature = "tls")]
-    tls: crate::tls::Tls,
+    user: Provider<AuthenticateRequest>,
+    tls: Tls,
 }
 
 impl EtcdNode {
     /// Makes a node from the URLs of the members: `http://host:port`, `https://host:port` or
     /// `host:port`. Does no I/O.
     ///
-    /// Name all members. A request goes to another one if a member does not reply. Members of
-    /// different clusters are not noticed, and must not be mixed. An `etcd grpc-proxy` may be named
-    /// as a member, and a learner is skipped.
+    /// Name all members. A request goes to another one if a member does not reply. An
+    /// `etcd grpc-proxy` may be named as a member. A learner is skipped, and so is a member of
+    /// another cluster.
     pub fn new(members: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             members: members.into_iter().map(Into::into).collect(),
-            user: None,
-            #[cfg(feature = "tls")]
-            tls: crate::tls::Tls::default(),
+            user: Provider::default(),
+            tls: Tls::default(),
         }
     }
 
@@ -49,7 +53,36 @@ impl EtcdNode {
     /// read and write the keys of the locks.
     #[must_use]
     pub fn user(mut self, name: impl Into<String>, password: impl Into<String>) -> Self {
-        self.user = Some((name.into(), password.into()));
+        self.user.set_value(AuthenticateRequest {
+            name: name.into(),
+            password: password.into(),
+        });
+        self
+    }
+
+    /// Calls `provide` for the name and the password of each login. Use it for a password that
+    /// changes while the program runs.
+    ///
+    /// If the function fails, panics, takes more than half a second, or returns an empty text, the
+    /// previous values are used, and a warning is logged. So it may read a file that is being
+    /// replaced. At first, the previous values are those of [`user`](Self::user). Without any, the
+    /// function has 30 s, and calls fail until it succeeds.
+    ///
+    /// ```
+    /// # use redlock_etcd::EtcdNode;
+    /// let etcd = EtcdNode::new(["http://etcd-a:2379"]).user_provider(|| async {
+    ///     let password = std::fs::read_to_string("/run/secrets/etcd")?;
+    ///     Ok(("locker".into(), password.trim_end().into()))
+    /// });
+    /// ```
+    #[must_use]
+    pub fn user_provider<F, T>(mut self, provide: F) -> Self
+    where
+        F: Fn() -> T + Send + Sync + 'static,
+        T: Future<Output = io::Result<(String, String)>> + Send + 'static,
+    {
+        let convert = |(name, password)| AuthenticateRequest { name, password };
+        self.user.set_function(move || provide().map_ok(convert));
         self
     }
 
@@ -58,7 +91,25 @@ impl EtcdNode {
     #[cfg(feature = "tls")]
     #[must_use]
     pub fn authority(mut self, pem: impl AsRef<[u8]>) -> Self {
-        self.tls.set_authority(pem.as_ref());
+        self.tls
+            .authority_mut()
+            .set_value(Certificate::from_pem(pem));
+        self
+    }
+
+    /// Calls `provide` for the [CA](Self::authority) of each new connection.
+    ///
+    /// The previous one is used in the cases that [`user_provider`](Self::user_provider) names, and
+    /// if the new one is damaged.
+    #[cfg(feature = "tls")]
+    #[must_use]
+    pub fn authority_provider<F, T>(mut self, provide: F) -> Self
+    where
+        F: Fn() -> T + Send + Sync + 'static,
+        T: Future<Output = io::Result<Vec<u8>>> + Send + 'static,
+    {
+        let function = move || provide().map_ok(Certificate::from_pem);
+        self.tls.authority_mut().set_function(function);
         self
     }
 
@@ -72,8 +123,35 @@ impl EtcdNode {
         certificate: impl AsRef<[u8]>,
         key: impl AsRef<[u8]>,
     ) -> Self {
-        self.tls
-            .set_client_certificate(certificate.as_ref(), key.as_ref());
+        let identity = Identity::from_pem(certificate, key);
+        self.tls.identity_mut().set_value(identity);
+        self
+    }
+
+    /// Calls `provide` for the [certificate and the key](Self::client_certificate) of each new
+    /// connection.
+    ///
+    /// The previous ones are used in the cases that [`user_provider`](Self::user_provider) names,
+    /// and if the new ones are damaged or do not belong together.
+    ///
+    /// ```
+    /// # use redlock_etcd::EtcdNode;
+    /// use std::fs::read;
+    ///
+    /// let etcd = EtcdNode::new(["https://etcd-a:2379"])
+    ///     .authority_provider(|| async { read("ca.pem") })
+    ///     .client_certificate_provider(|| async { Ok((read("client.pem")?, read("key.pem")?)) });
+    /// ```
+    #[cfg(feature = "tls")]
+    #[must_use]
+    pub fn client_certificate_provider<F, T>(mut self, provide: F) -> Self
+    where
+        F: Fn() -> T + Send + Sync + 'static,
+        T: Future<Output = io::Result<(Vec<u8>, Vec<u8>)>> + Send + 'static,
+    {
+        let convert = |(certificate, key)| Identity::from_pem(certificate, key);
+        let function = move || provide().map_ok(convert);
+        self.tls.identity_mut().set_function(function);
         self
     }
 
@@ -104,8 +182,8 @@ impl EtcdNode {
             return Err(invalid("etcd", "no member is named"));
         }
 
-        let auth = self.user.map(|(name, password)| Auth::new(name, password));
-        Ok(Cluster::new(runtime.clone(), endpoints, auth))
+        let auth = self.user.is_set().then(|| Auth::new(self.user));
+        Ok(Cluster::new(runtime.clone(), endpoints, self.tls, auth))
     }
 
     /// Parses the address of a member. Its errors do not show a password.
@@ -134,16 +212,9 @@ impl EtcdNode {
         }
 
         if scheme == "https" {
-            #[cfg(feature = "tls")]
-            return self
-                .tls
-                .apply(endpoint)
-                .map_err(|reason| invalid(address, &reason));
-            #[cfg(not(feature = "tls"))]
-            return Err(invalid(
-                address,
-                "redlock-etcd was built without its feature `tls`",
-            ));
+            self.tls
+                .check(&endpoint)
+                .map_err(|reason| invalid(address, &reason))?;
         }
         Ok(endpoint)
     }
@@ -181,7 +252,7 @@ impl IntoNode<Tokio> for EtcdNode {
 
 impl fmt::Debug for EtcdNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let user = self.user.as_ref().map(|(name, _)| name);
+        let user = self.user.last().map(|user| user.name);
         f.debug_struct("EtcdNode")
             .field("members", &self.name())
             .field("user", &user)

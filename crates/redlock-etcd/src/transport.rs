@@ -11,8 +11,8 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryFutureExt as _};
 use redlock_core::{HolderInfo, StoredValue};
 use redlock_driver::{
-    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Instant, Intent, Reply,
-    Runtime as _, Stream, Transport, Ttl,
+    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Instant, Intent, Problem,
+    Reply, Runtime as _, Stream, Transport, Ttl,
 };
 use tokio::runtime::Handle;
 
@@ -265,11 +265,21 @@ impl Transport for EtcdTransport {
     }
 
     fn cleaned_up(&self) -> impl Future<Output = ()> + Send + 'static {
-        let Self { keys, lines, .. } = self.clone();
+        let Self {
+            keys,
+            lines,
+            releases,
+            ..
+        } = self.clone();
         async move {
+            releases.repeated().await;
             lines.left().await;
             keys.revoked().await;
         }
+    }
+
+    fn provider_failure(&self, problem: Problem) -> Option<Cause> {
+        self.cluster.provider_failure(problem)
     }
 
     fn always_fences(&self) -> bool {

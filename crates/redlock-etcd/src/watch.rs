@@ -32,7 +32,7 @@ async fn begin(
     key: Vec<u8>,
 ) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
     let end = cluster.after(TIMEOUT);
-    let opened = cluster.until(end, cluster.watch(key.clone(), end)).await?;
+    let opened = cluster.until(end, cluster.watch(&key, end)).await?;
     let mut responses = opened
         .ok()?
         .take_while(|response| ready(matches!(response, Ok(response) if !response.canceled)));

@@ -10,6 +10,8 @@
 mod etcd;
 mod range;
 
+use std::num::NonZeroU64;
+
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, stream};
 use http::uri::PathAndQuery;
@@ -18,7 +20,7 @@ use tokio::sync::oneshot;
 use tonic::client::Grpc;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
-use tonic::{Request, Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 pub(crate) use self::etcd::*;
@@ -26,6 +28,9 @@ use self::watch_request::RequestUnion;
 
 /// The token that proves who has sent a request. `None` if the servers do not ask for it.
 pub(crate) type AuthToken = Option<MetadataValue<Ascii>>;
+
+/// The id of a cluster.
+pub(crate) type ClusterId = NonZeroU64;
 
 /// A request that has one reply.
 pub(crate) trait Call: Message + Clone + 'static {
@@ -42,6 +47,11 @@ pub(crate) trait Call: Message + Clone + 'static {
     fn is_no(_: &Self::Reply) -> bool {
         false
     }
+
+    /// Returns the cluster that has sent this reply, if the reply is about keys or a status.
+    fn cluster_id(_: &Self::Reply) -> Option<ClusterId> {
+        None
+    }
 }
 
 /// A request that changes no key, so that it does not matter whether a failed one was executed.
@@ -56,6 +66,10 @@ impl KeepsKeys for StatusRequest {}
 impl Call for RangeRequest {
     type Reply = RangeResponse;
     const PATH: &'static str = "/etcdserverpb.KV/Range";
+
+    fn cluster_id(reply: &Self::Reply) -> Option<ClusterId> {
+        id_in(reply.header)
+    }
 }
 
 impl Call for TxnRequest {
@@ -65,6 +79,10 @@ impl Call for TxnRequest {
 
     fn is_no(reply: &TxnResponse) -> bool {
         !reply.succeeded
+    }
+
+    fn cluster_id(reply: &Self::Reply) -> Option<ClusterId> {
+        id_in(reply.header)
     }
 }
 
@@ -99,6 +117,10 @@ impl Call for AuthenticateRequest {
 impl Call for StatusRequest {
     type Reply = StatusResponse;
     const PATH: &'static str = "/etcdserverpb.Maintenance/Status";
+
+    fn cluster_id(reply: &Self::Reply) -> Option<ClusterId> {
+        id_in(reply.header)
+    }
 }
 
 /// Sends a request to one member, and returns the reply.
@@ -109,7 +131,7 @@ pub(crate) async fn call<C: Call>(
 ) -> Result<C::Reply, Status> {
     if C::IS_STREAM {
         let (keep_open, mut replies) =
-            Box::pin(open_stream(channel, C::PATH, request, token)).await?;
+            Box::pin(open_stream(channel, C::PATH, with_metadata(request, token))).await?;
         let reply = replies
             .message()
             .await?
@@ -121,17 +143,28 @@ pub(crate) async fn call<C: Call>(
         return Ok(reply);
     }
 
-    let mut client = Grpc::new(channel);
-    ready(&mut client).await?;
-    let path = PathAndQuery::from_static(C::PATH);
-    let reply = client
-        .unary(
-            with_metadata(request, token),
-            path,
-            ProstCodec::<C, C::Reply>::default(),
-        )
-        .await?;
-    Ok(reply.into_inner())
+    unary(channel, C::PATH, with_metadata(request, token)).await
+}
+
+/// Asks a member for the id of its cluster. That needs neither a login nor a leader.
+pub(crate) async fn cluster_id(channel: &Channel) -> Result<Option<ClusterId>, Status> {
+    let request = Request::new(MemberListRequest {});
+    match unary(channel.clone(), "/etcdserverpb.Cluster/MemberList", request).await {
+        Ok(MemberListResponse { header }) => return Ok(id_in(header)),
+        Err(status)
+            if matches!(
+                status.code(),
+                Code::InvalidArgument | Code::PermissionDenied
+            ) => {}
+        Err(status) => return Err(status),
+    }
+
+    // Some versions list their members only after a login. They refuse a watch too, but with a
+    // response that has the id.
+    let request = Request::new(create_watch(Vec::new()));
+    let (_keep_open, mut responses) = open_stream(channel.clone(), WATCH_PATH, request).await?;
+    let response: Option<WatchResponse> = responses.message().await?;
+    Ok(response.and_then(|response| id_in(response.header)))
 }
 
 /// The responses of a watch, which ends when this is dropped.
@@ -143,16 +176,38 @@ pub(crate) async fn watch(
     key: Vec<u8>,
     token: AuthToken,
 ) -> Result<Watch, Status> {
-    let create = WatchRequest {
-        request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest { key })),
-    };
-    let (keep_open, responses) =
-        open_stream(channel, "/etcdserverpb.Watch/Watch", create, token).await?;
+    let request = with_metadata(create_watch(key), token);
+    let (keep_open, responses) = open_stream(channel, WATCH_PATH, request).await?;
 
     // The closure keeps the sender, and with it the watch, for as long as the stream exists.
     Ok(Box::pin(responses.inspect(move |_| {
         let _owned_by_the_stream = &keep_open;
     })))
+}
+
+const WATCH_PATH: &str = "/etcdserverpb.Watch/Watch";
+
+const fn create_watch(key: Vec<u8>) -> WatchRequest {
+    WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest { key })),
+    }
+}
+
+fn id_in(header: Option<ResponseHeader>) -> Option<ClusterId> {
+    ClusterId::new(header?.cluster_id)
+}
+
+async fn unary<T: Message + 'static, R: Message + Default + 'static>(
+    channel: Channel,
+    path: &'static str,
+    request: Request<T>,
+) -> Result<R, Status> {
+    let mut client = Grpc::new(channel);
+    ready(&mut client).await?;
+
+    let path = PathAndQuery::from_static(path);
+    let reply = client.unary(request, path, ProstCodec::default()).await?;
+    Ok(reply.into_inner())
 }
 
 /// Sends one request on a stream. Returns a sender whose drop ends the requests, and the responses.
@@ -163,18 +218,18 @@ pub(crate) async fn watch(
 async fn open_stream<T: Message + 'static, R: Message + Default + 'static>(
     channel: Channel,
     path: &'static str,
-    request: T,
-    token: AuthToken,
+    request: Request<T>,
 ) -> Result<(oneshot::Sender<()>, Streaming<R>), Status> {
     let mut client = Grpc::new(channel);
     ready(&mut client).await?;
 
     let (keep_open, dropped) = oneshot::channel();
-    let requests = stream::iter([request])
-        .chain(stream::pending())
-        .take_until(dropped);
+    let request = request.map(|message| {
+        stream::iter([message])
+            .chain(stream::pending())
+            .take_until(dropped)
+    });
 
-    let request = with_metadata(requests, token);
     let path = PathAndQuery::from_static(path);
     let codec = ProstCodec::<T, R>::default();
     let responses = client.streaming(request, path, codec).await?;

@@ -9,6 +9,7 @@ use tokio::sync::Semaphore;
 
 use super::logins::Logins;
 use crate::api::{AuthToken, AuthenticateRequest};
+use crate::provider::Provider;
 
 /// Credentials, and the token that the cluster has given for them.
 pub(crate) struct Auth {
@@ -28,8 +29,8 @@ struct State {
 }
 
 impl Auth {
-    pub(crate) fn new(name: String, password: String) -> Self {
-        let logins = Logins::new(AuthenticateRequest { name, password });
+    pub(crate) fn new(user: Provider<AuthenticateRequest>) -> Self {
+        let logins = Logins::new(user);
         Self {
             logins,
             turn: Semaphore::new(1),
@@ -111,7 +112,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn tokens_are_replaced_ever_more_rarely_until_a_reply() {
-        let auth = Auth::new("name".into(), "password".into());
+        let auth = Auth::new(Provider::default());
         let runtime = Tokio::default();
 
         for (number, seconds) in [2, 4, 8, 16, 32, 64, 64, 2].into_iter().enumerate() {

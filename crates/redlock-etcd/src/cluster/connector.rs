@@ -1,141 +1,122 @@
-//! Opens the TCP connection to a member, with the DNS look-ups of the driver.
+//! Opens a connection to a member, with the DNS look-ups of the driver.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use http::Uri;
-use hyper_util::rt::TokioIo;
 use redlock_driver::{
-    CONNECT_TIMEOUT, Cause, Connect as _, ConnectStep, Resolver, happy_eyeballs, io_error_with,
+    CONNECT_TIMEOUT, Cause, Connect as _, ConnectStep, DIAL_TIMEOUT, Problem, Resolved, Resolver,
+    happy_eyeballs,
 };
 use redlock_tokio::Tokio;
 use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tonic::transport::Endpoint;
 
-/// Connects to one member. Clones share their state.
-#[derive(Clone)]
+use super::connection::Connection;
+use super::error::connect_cause;
+use crate::tls::Tls;
+
+/// Connects to one member.
 pub(super) struct Connector {
     runtime: Tokio,
-    resolver: Arc<Resolver>,
-    step: Arc<Mutex<Option<ConnectStep>>>,
-    dns_failure: Arc<Mutex<Option<Cause>>>,
+    endpoint: Endpoint,
+    tls: Arc<Tls>,
+    resolver: Resolver,
+    progress: Mutex<Progress>,
 }
 
-/// A new connection.
-struct Connected {
-    stream: TcpStream,
-    /// Why DNS gave no answer, if the addresses are those of an earlier look-up.
-    dns_failure: Option<Cause>,
+#[derive(Default)]
+struct Progress {
+    step: Option<ConnectStep>,
+    /// The address of the last connection.
+    peer: Option<SocketAddr>,
 }
 
 impl Connector {
-    pub(super) fn new(runtime: Tokio) -> Self {
+    pub(super) fn new(runtime: Tokio, endpoint: Endpoint, tls: Arc<Tls>) -> Self {
         Self {
             runtime,
-            resolver: Arc::default(),
-            step: Arc::default(),
-            dns_failure: Arc::default(),
+            endpoint,
+            tls,
+            resolver: Resolver::default(),
+            progress: Mutex::default(),
         }
+    }
+
+    /// Returns the name of the member: its host and port.
+    pub(super) fn name(&self) -> &str {
+        self.endpoint.uri().authority().map_or("", |it| it.as_str())
     }
 
     /// Returns the step that is under way.
     pub(super) fn step(&self) -> Option<ConnectStep> {
-        *self.step.lock().unwrap_or_else(PoisonError::into_inner)
+        self.progress().step
     }
 
-    /// Returns why DNS gave no answer, if the last connection went to the addresses of an earlier
-    /// one.
-    pub(super) fn dns_failure(&self) -> Option<Cause> {
-        self.dns_failure
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+    /// Opens a connection. After the TCP handshake, the member has `limit` for its first reply.
+    pub(super) async fn connect(&self, limit: Duration) -> Result<Connection, Cause> {
+        let connected = self.connect_tcp().await;
+        self.progress().step = None;
+        let (stream, dns_failure) = connected?;
+
+        let endpoint = self.tls.apply(self.name(), self.endpoint.clone()).await?;
+        let open = Connection::open(&self.runtime, self.name(), endpoint, stream, dns_failure);
+        timeout(limit, open)
+            .await
+            .map_err(|_| Problem::NoReply.cause())?
     }
 
-    fn set_step(&self, step: Option<ConnectStep>) {
-        *self.step.lock().unwrap_or_else(PoisonError::into_inner) = step;
-    }
+    /// Looks up the host, and connects to one of its addresses. If these are from an earlier
+    /// look-up, also returns why. Notes each step, for the errors of requests that time out.
+    async fn connect_tcp(&self) -> Result<(TcpStream, Option<Cause>), Cause> {
+        let late = |_| Problem::NoConnection.cause().waiting_for(self.step());
 
-    fn set_dns_failure(&self, failure: Option<Cause>) {
-        *self
-            .dns_failure
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = failure;
-    }
-
-    /// Looks up the host, and connects to one of its addresses. Notes each step, for the errors of
-    /// requests that time out meanwhile.
-    async fn connect(&self, uri: &Uri) -> io::Result<Connected> {
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let look_up = self
-            .runtime
-            .look_up_host(host)
-            .ok_or(io::ErrorKind::Unsupported)?;
-
-        self.set_step(Some(ConnectStep::LookUp));
-        // If DNS fails or is slow, the addresses of the last look-up are used.
-        let may_fall_back = true;
-        let resolved = self.resolver.resolve(
-            &self.runtime,
-            // `EtcdNode` refuses a URL without a port.
-            (host, uri.port_u16().unwrap_or(0)),
-            look_up,
-            may_fall_back,
-        );
-        let resolved = resolved.await.map_err(io_error_with)?;
-
-        self.set_step(Some(ConnectStep::Tcp));
-        let attempts = happy_eyeballs(
-            &self.runtime,
-            resolved.addresses.into_iter().map(TcpStream::connect),
-        );
-        let late = |_| {
-            io::Error::other(format!(
-                "no connection in time: waiting for {}",
-                ConnectStep::Tcp
-            ))
-        };
-        // The system repeats a lost packet ever more rarely. With a timeout, a new attempt finds a
-        // member that is back sooner.
-        let stream = tokio::time::timeout(CONNECT_TIMEOUT, attempts)
+        self.progress().step = Some(ConnectStep::LookUp);
+        let resolved = timeout(DIAL_TIMEOUT, self.resolve())
             .await
             .map_err(late)??;
-        stream.set_nodelay(true)?;
 
-        Ok(Connected {
-            stream,
-            dns_failure: resolved.failure,
-        })
+        // One name may stand for all members, and a member that gives no replies still accepts
+        // connections. So the address of the last connection comes last.
+        let mut addresses = resolved.addresses;
+        let last = self.progress().peer;
+        if let Some(index) = addresses.iter().position(|it| Some(*it) == last) {
+            addresses.rotate_left(index + 1);
+        }
+
+        self.progress().step = Some(ConnectStep::Tcp);
+        let attempts = happy_eyeballs(&self.runtime, addresses.into_iter().map(TcpStream::connect));
+        // The system repeats a lost packet ever more rarely. With a timeout, a new attempt finds a
+        // member that is back sooner.
+        let stream = timeout(CONNECT_TIMEOUT, attempts).await.map_err(late)?;
+        let stream = stream.map_err(|error| connect_cause(&error))?;
+
+        stream
+            .set_nodelay(true)
+            .map_err(|error| connect_cause(&error))?;
+        self.progress().peer = stream.peer_addr().ok();
+        Ok((stream, resolved.failure))
     }
-}
 
-impl tower_service::Service<Uri> for Connector {
-    type Response = TokioIo<TcpStream>;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Self::Response>>;
+    async fn resolve(&self) -> Result<Resolved, Cause> {
+        let uri = self.endpoint.uri();
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        // `EtcdNode` refuses a URL without a port.
+        let port = uri.port_u16().unwrap_or(0);
+        let Some(look_up) = self.runtime.look_up_host(host) else {
+            return Err(connect_cause(&io::Error::from(io::ErrorKind::Unsupported)));
+        };
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
+        // If DNS fails or is slow, the addresses of the last look-up are used.
+        let may_fall_back = true;
+        self.resolver
+            .resolve(&self.runtime, (host, port), look_up, may_fall_back)
+            .await
     }
 
-    /// Connects, and remembers whether DNS has answered for that connection.
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        let this = self.clone();
-        Box::pin(async move {
-            let connected = this.connect(&uri).await;
-            this.set_step(None);
-
-            match connected {
-                Ok(connected) => {
-                    this.set_dns_failure(connected.dns_failure);
-                    Ok(TokioIo::new(connected.stream))
-                }
-                Err(error) => {
-                    this.set_dns_failure(None);
-                    Err(error)
-                }
-            }
-        })
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

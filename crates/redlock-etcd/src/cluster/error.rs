@@ -57,9 +57,7 @@ impl CallError {
 
     /// Whether the text of the server contains these words.
     pub(crate) fn says(&self, words: &str) -> bool {
-        self.cause
-            .detail()
-            .is_some_and(|detail| detail.contains(words))
+        has_words(&self.cause, words)
     }
 
     /// Whether the token of the request is not valid any more.
@@ -73,9 +71,38 @@ impl TryError {
         Self { cause, effect }
     }
 
+    /// Makes the error of a request that has not left this process.
+    pub(super) const fn not_sent(cause: Cause) -> Self {
+        Self::new(cause, Effect::None)
+    }
+
+    /// Makes the error of a request that is sent to no member.
+    pub(super) const fn refused(cause: Cause) -> Self {
+        Self::new(cause, Effect::Refused)
+    }
+
+    /// Makes the error of a request whose reply cannot be used.
+    pub(super) const fn unknown(cause: Cause) -> Self {
+        Self::new(cause, Effect::Unknown)
+    }
+
+    pub(super) fn into_cause(self) -> Cause {
+        self.cause
+    }
+
+    /// Whether the text of the server contains these words.
+    pub(super) fn says(&self, words: &str) -> bool {
+        has_words(&self.cause, words)
+    }
+
+    /// Whether the member has replied this error.
+    pub(super) fn is_reply(&self) -> bool {
+        self.cause.kind() == CauseKind::Server
+    }
+
     /// Whether the member cannot be reached, or takes no requests.
     pub(super) fn is_about_member(&self) -> bool {
-        self.effect == Effect::None || self.cause.kind() != CauseKind::Server
+        self.effect == Effect::None || !self.is_reply()
     }
 
     /// Whether it is useless to ask another member.
@@ -116,8 +143,12 @@ impl From<Status> for TryError {
     }
 }
 
+fn has_words(cause: &Cause, words: &str) -> bool {
+    cause.detail().is_some_and(|detail| detail.contains(words))
+}
+
 /// Returns why an attempt to connect has failed.
-fn connect_cause(error: &(dyn Error + 'static)) -> Cause {
+pub(super) fn connect_cause(error: &(dyn Error + 'static)) -> Cause {
     if let Some(cause) = innermost(error).downcast_ref().and_then(io_cause) {
         return cause;
     }

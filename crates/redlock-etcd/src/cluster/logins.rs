@@ -5,21 +5,22 @@
 //! command, and the next command gets the reply.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared, select_all};
-use redlock_driver::Instant;
+use redlock_driver::{Cause, Instant, Problem};
 use tokio::runtime::{Handle, Id};
-use tonic::transport::Channel;
 
+use super::connection::Connection;
 use super::error::TryError;
-use crate::api::{self, AuthToken, AuthenticateRequest};
+use crate::api::{AuthToken, AuthenticateRequest};
+use crate::provider::{Provider, Secret};
 
 /// The logins whose replies were not used yet: at most one for each member.
 pub(super) struct Logins {
-    credentials: AuthenticateRequest,
+    credentials: Arc<Provider<AuthenticateRequest>>,
     sent: Mutex<Vec<Login>>,
     /// A login has succeeded, so leases may depend on the next one.
     is_urgent: AtomicBool,
@@ -37,9 +38,9 @@ struct Login {
 }
 
 impl Logins {
-    pub(super) fn new(credentials: AuthenticateRequest) -> Self {
+    pub(super) fn new(credentials: Provider<AuthenticateRequest>) -> Self {
         Self {
-            credentials,
+            credentials: Arc::new(credentials),
             sent: Mutex::default(),
             is_urgent: AtomicBool::new(false),
         }
@@ -54,11 +55,11 @@ impl Logins {
     pub(super) async fn ask(
         &self,
         member: usize,
-        channel: &Channel,
+        connection: &Arc<Connection>,
         now: Instant,
     ) -> Result<AuthToken, TryError> {
         loop {
-            let logins = self.send_if_due(member, channel, now);
+            let logins = self.send_if_due(member, connection, now);
             let replies = logins.iter().map(|login| login.reply.clone());
             let (reply, index, _) = select_all(replies).await;
 
@@ -84,6 +85,11 @@ impl Logins {
         }
     }
 
+    /// Returns why the previous credentials are in use, if they are.
+    pub(super) fn provider_failure(&self) -> Option<Cause> {
+        self.credentials.failure()
+    }
+
     /// Gives up all logins. Each of them keeps a connection open.
     pub(super) fn clear(&self) {
         self.sent().clear();
@@ -91,7 +97,7 @@ impl Logins {
 
     /// Sends a login to `member` if it has none and all others are late. Returns the logins to wait
     /// for, which are at least one.
-    fn send_if_due(&self, member: usize, channel: &Channel, now: Instant) -> Vec<Login> {
+    fn send_if_due(&self, member: usize, connection: &Arc<Connection>, now: Instant) -> Vec<Login> {
         let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
         let mut sent = self.sent();
         sent.retain(|login| {
@@ -108,7 +114,7 @@ impl Logins {
                 own.seen_at = now;
             }
         } else if sent.len() < MAX_LOGINS && sent.iter().all(is_late) {
-            let reply = log_in(channel.clone(), self.credentials.clone())
+            let reply = log_in(Arc::clone(connection), Arc::clone(&self.credentials))
                 .boxed()
                 .shared();
             sent.push(Login {
@@ -134,11 +140,30 @@ impl Login {
     }
 }
 
-async fn log_in(channel: Channel, credentials: AuthenticateRequest) -> Result<AuthToken, TryError> {
-    match api::call(channel, credentials, None).await {
+impl Secret for AuthenticateRequest {
+    const MISSING: Problem = Problem::NoCredentials;
+
+    fn check(&self) -> Result<(), &'static str> {
+        if self.name.is_empty() || self.password.is_empty() {
+            return Err("the name or the password is empty");
+        }
+        Ok(())
+    }
+}
+
+async fn log_in(
+    connection: Arc<Connection>,
+    credentials: Arc<Provider<AuthenticateRequest>>,
+) -> Result<AuthToken, TryError> {
+    let current = credentials.current(connection.member()).await;
+    let Some(request) = current.map_err(TryError::not_sent)? else {
+        return Ok(None);
+    };
+
+    match connection.call(request, None).await {
         Ok(reply) => Ok(reply.token.parse().ok()),
-        Err(status) if status.message().contains("authentication is not enabled") => Ok(None),
-        Err(status) => Err(status.into()),
+        Err(error) if error.says("authentication is not enabled") => Ok(None),
+        Err(error) => Err(error),
     }
 }
 

@@ -4,53 +4,68 @@
 //! records whether a request may have been executed.
 
 mod auth;
-mod channels;
+mod choice;
+mod connection;
 mod connector;
 mod error;
 mod executor;
 mod logins;
+mod member;
+mod members;
 mod schedule;
 mod tries;
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{StreamExt as _, TryFutureExt as _};
-use redlock_driver::{Instant, Runtime as _};
+use redlock_driver::{Cause, Instant, Problem, Runtime as _};
 use redlock_tokio::Tokio;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
 pub(crate) use self::auth::Auth;
-use self::channels::Channels;
+use self::connection::Connection;
 pub(crate) use self::error::CallError;
 use self::error::TryError;
 use self::logins::PROBE_INTERVAL;
+use self::members::{Members, Target};
 use self::schedule::{Schedule, reply_timeout};
 pub(crate) use self::tries::Tries;
-use crate::api::{self, AuthToken, Call, KeepsKeys, StatusRequest, Watch};
+use crate::api::{AuthToken, Call, KeepsKeys, StatusRequest, Watch};
+use crate::tls::Tls;
 
 /// The members of one cluster. Each of them can execute every request.
 pub(crate) struct Cluster {
     runtime: Tokio,
-    channels: Channels,
+    members: Members,
+    tls: Arc<Tls>,
     auth: Option<Auth>,
     /// The member that has replied last.
     current: AtomicUsize,
-    /// The id of the cluster to which the names of the members have led, or 0 before the first
-    /// reply.
-    id: AtomicU64,
+    /// How long the last reply to a read took, and that to a write.
+    read_latency: Mutex<Duration>,
+    write_latency: Mutex<Duration>,
 }
 
 impl Cluster {
-    pub(crate) fn new(runtime: Tokio, endpoints: Vec<Endpoint>, auth: Option<Auth>) -> Self {
+    pub(crate) fn new(
+        runtime: Tokio,
+        endpoints: Vec<Endpoint>,
+        tls: Tls,
+        auth: Option<Auth>,
+    ) -> Self {
+        let tls = Arc::new(tls);
         Self {
-            channels: Channels::new(&runtime, endpoints),
+            members: Members::new(&runtime, endpoints, &tls),
             runtime,
+            tls,
             auth,
             current: AtomicUsize::new(0),
-            id: AtomicU64::new(0),
+            read_latency: Mutex::default(),
+            write_latency: Mutex::default(),
         }
     }
 
@@ -83,42 +98,30 @@ impl Cluster {
     }
 
     pub(crate) fn close(&self) {
-        self.channels.close();
+        self.members.close();
         if let Some(auth) = &self.auth {
             auth.logins.clear();
         }
     }
 
-    /// Checks the cluster id of a reply, and remembers a new one.
-    ///
-    /// While DNS gives no answer, members are reached at their last addresses, which may belong to
-    /// another cluster by then. So a new id is an error during that time, and the next request
-    /// begins with another member, on a new connection.
-    pub(crate) fn check_id(&self, id: u64) -> Result<(), CallError> {
-        if id == self.id.load(Ordering::Relaxed) {
-            return Ok(());
+    /// Returns why previous credentials or certificates are in use, if they are.
+    pub(crate) fn provider_failure(&self, problem: Problem) -> Option<Cause> {
+        match problem {
+            Problem::NoCredentials => self.auth.as_ref()?.logins.provider_failure(),
+            Problem::NoCertificates => self.tls.failure(),
+            _ => None,
         }
-
-        let Some(cause) = self.channels.dns_failure() else {
-            // DNS works, so this is the cluster that the names of the members stand for.
-            self.id.store(id, Ordering::Relaxed);
-            return Ok(());
-        };
-
-        let next = (self.current.load(Ordering::Relaxed) + 1) % self.channels.get()?.len();
-        self.current.store(next, Ordering::Relaxed);
-        self.channels.reopen();
-        Err(CallError::transient(cause))
     }
 
     /// Watches a key at the member that has replied last.
-    pub(crate) async fn watch(&self, key: Vec<u8>, end: Instant) -> Result<Watch, CallError> {
-        let channels = self.channels.get()?;
-        let token = self.token(end).await?;
+    pub(crate) async fn watch(&self, key: &[u8], end: Instant) -> Result<Watch, CallError> {
+        let token = &self.token(end).await?;
 
-        let channel = channels[self.current.load(Ordering::Relaxed)].clone();
-        let watch = api::watch(channel, key, token).await;
-        Ok(watch.map_err(TryError::from)?)
+        let target = Target::only(self.current.load(Ordering::Relaxed), end);
+        let watch = |connection: Arc<Connection>| async move {
+            connection.watch(key.to_vec(), token.clone()).await
+        };
+        Ok(self.members.with_connection(target, watch).await?)
     }
 
     /// Sends a request to each member, and returns the replies with the names of the members.
@@ -127,38 +130,35 @@ impl Cluster {
         request: &C,
         end: Instant,
     ) -> Result<Vec<(String, Result<C::Reply, CallError>)>, CallError> {
-        let channels = self.channels.get()?;
         let token = &self.token(end).await?;
 
-        let calls = channels.iter().map(|channel| async move {
-            let call = self.call_member(channel, request, token, end);
+        let calls = (0..self.members.len()).map(|member| async move {
+            let call = self.call_member(member, request, token, end);
             let reply = self.until(end, call).await;
             reply.unwrap_or_else(|| Err(CallError::timeout()))
         });
         let replies = join_all(calls).await;
 
-        Ok(self.channels.names().zip(replies).collect())
+        Ok(self.members.names().zip(replies).collect())
     }
 
     /// Sends a request to one member, and once more with a new token if it refuses this one.
     async fn call_member<C: KeepsKeys>(
         &self,
-        channel: &Channel,
+        member: usize,
         request: &C,
         token: &AuthToken,
         end: Instant,
     ) -> Result<C::Reply, CallError> {
-        let call = |token| {
-            api::call(channel.clone(), request.clone(), token)
-                .map_err(|status| CallError::from(TryError::from(status)))
-        };
+        let target = Target::only(member, end);
+        let reply = self.members.call(target, request, token).await;
 
-        match (call(token.clone()).await, &self.auth) {
+        match (reply.map_err(CallError::from), &self.auth) {
             // A token expires at each member that gets no requests.
             (Err(error), Some(auth)) if error.is_about_token() => {
                 auth.forget(token);
                 let new_token = self.token(end).await?;
-                call(new_token).await
+                Ok(self.members.call(target, request, &new_token).await?)
             }
             (reply, _) => reply,
         }
@@ -190,9 +190,7 @@ impl Cluster {
 
         loop {
             let token = self.token(end).await?;
-            let send = |_, channel| {
-                api::call(channel, request.clone(), token.clone()).map_err(TryError::from)
-            };
+            let send = |target| self.members.call(target, request, &token);
             let reply = self.ask_members(send, C::IS_WRITE, C::is_no, tries, end);
             let Some(auth) = &self.auth else {
                 return reply.await;
@@ -258,8 +256,6 @@ impl Cluster {
         silent: Option<&AuthToken>,
         end: Instant,
     ) -> Result<AuthToken, CallError> {
-        let has_choice = self.channels.get()?.len() > 1;
-
         // One caller logs in at a time. That one may have a later deadline, so the wait for it is
         // limited to ours.
         let _turn = self
@@ -272,7 +268,10 @@ impl Cluster {
             return Ok(token);
         }
 
-        let send = |member, channel| self.log_in_at(auth, member, channel, has_choice);
+        let send = |target: Target| {
+            let log_in = move |connection| self.log_in_at(auth, target.member, connection);
+            self.members.with_connection(target, log_in)
+        };
         // A silent member does not get the login again, and each token counts as a success.
         let is_write = false;
         let is_no: fn(&AuthToken) -> bool = |_| false;
@@ -289,16 +288,17 @@ impl Cluster {
         &self,
         auth: &Auth,
         member: usize,
-        channel: Channel,
-        has_choice: bool,
+        connection: Arc<Connection>,
     ) -> Result<AuthToken, TryError> {
+        let has_choice = self.members.len() > 1;
+
         loop {
             if has_choice {
                 // This cheap request tells a busy member from a frozen one. Some versions refuse it
                 // without a token, which also shows that the member runs.
                 let no_token = None;
-                let status = api::call(channel.clone(), StatusRequest {}, no_token).await;
-                if let Err(error) = status.map_err(TryError::from)
+                let status = connection.call(StatusRequest {}, no_token).await;
+                if let Err(error) = status
                     && error.is_about_member()
                 {
                     return Err(error);
@@ -307,7 +307,7 @@ impl Cluster {
 
             // Dropping this future does not end the login, so the next round waits for the same
             // one.
-            let login = auth.logins.ask(member, &channel, self.runtime.now());
+            let login = auth.logins.ask(member, &connection, self.runtime.now());
             if let Some(reply) = self.until(self.after(PROBE_INTERVAL), login).await {
                 return reply;
             }
@@ -322,15 +322,17 @@ impl Cluster {
     /// flight have had a little time to succeed. No further copy is sent meanwhile.
     async fn ask_members<T, F: Future<Output = Result<T, TryError>>>(
         &self,
-        send: impl Fn(usize, Channel) -> F,
+        send: impl Fn(Target) -> F,
         is_write: bool,
         is_no: fn(&T) -> bool,
         tries: &mut Tries,
         mut end: Instant,
     ) -> Result<T, CallError> {
-        let channels = self.channels.get()?;
         let first = self.current.load(Ordering::Relaxed);
-        let mut schedule = Schedule::new(channels.len(), first, self.runtime.now(), end);
+        let start = self.runtime.now();
+        let latency = *self.latency(is_write);
+        let others_asked_at = start.saturating_add(2 * reply_timeout(start, end));
+        let mut schedule = Schedule::new(self.members.len(), first, latency, start, end);
         let mut replies = FuturesUnordered::new();
         let mut refusal = None;
 
@@ -348,8 +350,12 @@ impl Cluster {
             let wake_at = match next {
                 Some((member, at)) if at <= now => {
                     let sent = tries.begin();
-                    let call = send(member, channels[member].clone());
-                    replies.push(async move { (member, sent, call.await) });
+                    let call = send(Target {
+                        member,
+                        end,
+                        were_others_asked: now >= others_asked_at,
+                    });
+                    replies.push(async move { (member, sent, now, call.await) });
                     schedule.on_sent(member, is_write, now);
                     continue;
                 }
@@ -357,7 +363,7 @@ impl Cluster {
                 None => end,
             };
 
-            let (member, sent, reply) = tokio::select! {
+            let (member, sent, sent_at, reply) = tokio::select! {
                 biased;
                 Some(replied) = replies.next() => replied,
                 () = self.runtime.sleep_until(wake_at) => continue,
@@ -366,6 +372,7 @@ impl Cluster {
             match reply {
                 Ok(reply) => {
                     self.current.store(member, Ordering::Relaxed);
+                    *self.latency(is_write) = self.runtime.now().saturating_since(sent_at);
                     if !is_no(&reply) {
                         return Ok(reply);
                     }
@@ -389,6 +396,19 @@ impl Cluster {
             }
         }
 
-        refusal.ok_or_else(|| CallError::transient(self.channels.explain(schedule.into_cause())))
+        // The member may be frozen, so the next call must reach the others within its time.
+        if refusal.is_none() {
+            *self.latency(is_write) /= 2;
+        }
+        refusal.ok_or_else(|| CallError::transient(self.members.explain(schedule.into_cause())))
+    }
+
+    fn latency(&self, is_write: bool) -> MutexGuard<'_, Duration> {
+        let latency = if is_write {
+            &self.write_latency
+        } else {
+            &self.read_latency
+        };
+        latency.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

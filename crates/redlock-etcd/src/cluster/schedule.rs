@@ -6,7 +6,7 @@ use redlock_driver::{Cause, CauseKind, Instant};
 
 /// The order and the times in which the members are asked for one request.
 pub(super) struct Schedule {
-    members: Vec<Member>,
+    members: Vec<MemberState>,
     start: Instant,
     reply_timeout: Duration,
     /// The member that is preferred for the next copy of the request.
@@ -16,16 +16,32 @@ pub(super) struct Schedule {
 }
 
 #[derive(Clone)]
-struct Member {
+struct MemberState {
     /// When it may be asked. `None` until it has replied.
     free_at: Option<Instant>,
     cause: Cause,
 }
 
 impl Schedule {
-    /// Makes a schedule that begins at once, with the member `first`.
-    pub(super) fn new(members: usize, first: usize, now: Instant, end: Instant) -> Self {
-        let not_asked = Member {
+    /// Makes a schedule that begins at once, with the member `first`. `latency` is how long the
+    /// last reply to such a request took.
+    pub(super) fn new(
+        members: usize,
+        first: usize,
+        latency: Duration,
+        now: Instant,
+        end: Instant,
+    ) -> Self {
+        // A frozen member must not cost a call a large part of the default timeout.
+        let mut reply_timeout = reply_timeout(now, end);
+        if end.saturating_since(now) <= DEFAULT_TIMEOUT {
+            reply_timeout = reply_timeout.min(SHORT_REPLY_TIMEOUT);
+        }
+
+        // If the cluster is slow as a whole, early copies would only add to its load.
+        let reply_timeout = reply_timeout.max(ELECTION_TIMEOUT.min(2 * latency));
+
+        let not_asked = MemberState {
             free_at: Some(now),
             cause: Cause::new(CauseKind::Timeout),
         };
@@ -33,7 +49,7 @@ impl Schedule {
         Self {
             members: vec![not_asked; members],
             start: now,
-            reply_timeout: reply_timeout(now, end),
+            reply_timeout,
             next: first,
             send_at: now,
         }
@@ -66,7 +82,7 @@ impl Schedule {
     /// Notes that a member has failed. The next one is asked at once, and this one again after a
     /// pause.
     pub(super) fn on_error(&mut self, member: usize, cause: Cause, now: Instant) {
-        self.members[member] = Member {
+        self.members[member] = MemberState {
             free_at: Some(now.saturating_add(RETRY_INTERVAL)),
             cause,
         };
@@ -90,11 +106,15 @@ pub(super) fn reply_timeout(now: Instant, end: Instant) -> Duration {
     (end.saturating_since(now) / 3).clamp(MIN_REPLY_TIMEOUT, MAX_REPLY_TIMEOUT)
 }
 
+/// The longest default of `operation_timeout`.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
+
+const SHORT_REPLY_TIMEOUT: Duration = Duration::from_millis(150);
 const MAX_REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 const MIN_REPLY_TIMEOUT: Duration = Duration::from_millis(1);
 
 /// The time until a member that has failed is asked again.
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The default of etcd.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -108,9 +128,24 @@ mod tests {
     }
 
     #[test]
+    fn second_member_is_asked_early_unless_the_cluster_is_slow() {
+        for (latency, end, second_at) in [
+            (5, 1_900, 150),
+            (5, 300, 100),
+            (200, 1_900, 400),
+            (900, 1_900, 1_000),
+            (5, 5_000, 500),
+        ] {
+            let mut schedule = Schedule::new(3, 0, Duration::from_millis(latency), at(0), at(end));
+            schedule.on_sent(0, true, at(0));
+            assert_eq!(schedule.next(), Some((1, at(second_at))));
+        }
+    }
+
+    #[test]
     fn silent_members_get_a_read_once_and_a_write_ever_more_rarely() {
         let sent = |is_write| {
-            let mut schedule = Schedule::new(2, 1, at(0), at(60_000));
+            let mut schedule = Schedule::new(2, 1, Duration::ZERO, at(0), at(60_000));
             let mut sent = Vec::new();
             while let Some((member, now)) = schedule.next().filter(|(_, now)| *now < at(60_000)) {
                 schedule.on_sent(member, is_write, now);
@@ -131,7 +166,7 @@ mod tests {
             (&[Server, Unreachable], Server),
             (&[Unreachable; 3], Unreachable),
         ] {
-            let mut schedule = Schedule::new(3, 0, at(0), at(900));
+            let mut schedule = Schedule::new(3, 0, Duration::ZERO, at(0), at(900));
             for (member, kind) in errors.iter().enumerate() {
                 assert_eq!(schedule.next(), Some((member, at(0))));
                 schedule.on_sent(member, true, at(0));

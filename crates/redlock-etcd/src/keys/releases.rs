@@ -29,6 +29,8 @@ pub(crate) struct Releases {
     waiting: Arc<Semaphore>,
     /// Has a permit for each release that may be repeated at the same time.
     sending: Semaphore,
+    /// Has one receiver for each release that is being repeated.
+    repeating: watch::Sender<()>,
     state: Mutex<State>,
 }
 
@@ -75,6 +77,7 @@ impl Releases {
             keys,
             waiting: Arc::new(Semaphore::new(MAX_WAITING)),
             sending: Semaphore::new(MAX_SENDING),
+            repeating: watch::Sender::default(),
             state: Mutex::default(),
         }
     }
@@ -95,6 +98,11 @@ impl Releases {
                 under_way.closed().await;
             }
         }
+    }
+
+    /// Resolves when no release is being repeated.
+    pub(crate) async fn repeated(&self) {
+        self.repeating.closed().await;
     }
 
     /// Releases the keys, and returns whether all had the token. Without a reply by `end`, fails
@@ -166,10 +174,11 @@ impl Releases {
         if !error.is_final
             && let Ok(place) = Arc::clone(&self.waiting).try_acquire_owned()
         {
+            let repeating = self.repeating.subscribe();
             // This fails only if the runtime stops.
             let _ = self.runtime.clone().spawn(async move {
                 self.repeat(&release, tries).await;
-                drop(place);
+                drop((place, repeating));
             });
             // The task may still release the keys, even if no try so far was executed.
             return Err(Fault::Unknown(error.cause));

@@ -134,21 +134,44 @@ impl Keys {
         end: Instant,
     ) -> Result<bool, CallError> {
         loop {
-            let old = self.read_all(keys, end).await?;
-            let ours = old.iter().filter(|old| old.value == value).count();
-            if ours != keys.len() {
-                return Ok(false);
-            }
+            // On a slow disk a read takes as long as a write, and three in a row may not fit into
+            // the timeout.
+            let ttl = extension.ttl();
+            let (read, granted) =
+                tokio::join!(self.read_own(keys, value, end), self.grant(ttl, end));
+            let Ok(Some(old)) = read else {
+                if let Ok(unused) = granted {
+                    self.revoke(unused);
+                }
+                return read.map(|_| false);
+            };
+            let lease = granted?;
 
             // A later extension may have overtaken this one, and its time must not be shortened.
-            // `ttl()` is the longest ttl of this extension and all that have begun since. It is
-            // taken after the read, so that it includes the extension that has written `old`.
-            let ttl = extension.ttl();
-            let is_replaced = self.replace(&old, value, ttl, tries, end).await?;
+            // `ttl()` is the longest ttl of this extension and all that have begun since. After the
+            // read, it includes the extension that has written `old`.
+            if extension.ttl() > ttl {
+                self.revoke(lease);
+                continue;
+            }
+
+            let is_replaced = self.replace(&old, value, lease, tries, end).await?;
             if is_replaced {
                 return Ok(true);
             }
         }
+    }
+
+    /// Returns the keys if all have this value.
+    async fn read_own(
+        &self,
+        keys: &[Arc<str>],
+        value: &[u8],
+        end: Instant,
+    ) -> Result<Option<Vec<KeyValue>>, CallError> {
+        let mut found = self.read_all(keys, end).await?;
+        found.retain(|key| key.value == value);
+        Ok((found.len() == keys.len()).then_some(found))
     }
 
     /// Releases a lease whose keys must stay for a minimum time. Each key with this value gets
@@ -178,13 +201,14 @@ impl Keys {
                 // The minimum time is over.
                 return self.delete(keys, value, tries, end).await;
             };
-            if self.replace(&old, replacement, ttl, tries, end).await? {
+            let lease = self.grant(ttl, end).await?;
+            if self.replace(&old, replacement, lease, tries, end).await? {
                 return Ok(released);
             }
         }
     }
 
-    /// Gives the keys this value and a new lease. Returns false if one has changed since `old` was
+    /// Gives the keys this value and this lease. Returns false if one has changed since `old` was
     /// read.
     ///
     /// The transaction names the revisions that it replaces. If it compared the value, a
@@ -194,11 +218,10 @@ impl Keys {
         &self,
         old: &[KeyValue],
         value: &[u8],
-        ttl: Ttl,
+        lease: i64,
         tries: &mut Tries,
         end: Instant,
     ) -> Result<bool, CallError> {
-        let lease = self.grant(ttl, end).await?;
         let unchanged = old
             .iter()
             .map(|old| (&*old.key, Condition::ChangedAt(old.mod_revision)));
@@ -372,10 +395,6 @@ impl Keys {
     /// Fails if the database has a lower revision than before the request. Then it was restored
     /// from a backup, and a lease would get a fencing token that was given out before.
     fn check_revision(&self, before: i64, header: Option<ResponseHeader>) -> Result<(), CallError> {
-        // The revisions of another cluster cannot be compared.
-        self.cluster
-            .check_id(header.unwrap_or_default().cluster_id)?;
-
         let now = revision(header);
         if now < before {
             let detail = format!(

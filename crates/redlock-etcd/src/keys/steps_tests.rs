@@ -7,6 +7,7 @@ use tonic::transport::Endpoint;
 
 use super::*;
 use crate::keys::extensions::Extensions;
+use crate::tls::Tls;
 
 const OURS: &[u8] = b"ours";
 
@@ -16,7 +17,12 @@ fn keys(servers: &EtcdCluster) -> Keys {
         .into_iter()
         .map(|url| Endpoint::from_shared(url).unwrap())
         .collect();
-    Keys::new(Arc::new(Cluster::new(Tokio::default(), endpoints, None)))
+    Keys::new(Arc::new(Cluster::new(
+        Tokio::default(),
+        endpoints,
+        Tls::default(),
+        None,
+    )))
 }
 
 fn ttl() -> Ttl {

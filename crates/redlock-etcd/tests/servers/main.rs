@@ -7,6 +7,7 @@
 )]
 
 mod cluster;
+mod defaults;
 mod health;
 mod hold_at_least;
 mod holders;

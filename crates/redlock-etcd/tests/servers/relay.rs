@@ -143,6 +143,13 @@ async fn relay(
     member: h2::client::SendRequest<Bytes>,
     action: Option<Action>,
 ) -> Relayed {
+    // A member that lists its members only after a login is asked for its cluster with a watch,
+    // which this relay cannot pass on. So it does not tell the cluster, like a proxy.
+    if request.uri().path().ends_with("MemberList") {
+        respond.send_response(Status::unimplemented("").into_http(), true)?;
+        return Ok(());
+    }
+
     let (head, mut body) = request.into_parts();
     let message = read(&mut body).await?;
     let execute = async {

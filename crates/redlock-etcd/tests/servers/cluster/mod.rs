@@ -1,7 +1,9 @@
 //! How a manager logs in, and finds a member that takes its requests.
 
+mod connections;
 mod logins;
 mod members;
+mod other_cluster;
 mod rights;
 
 use std::time::Duration;

@@ -91,6 +91,10 @@ async fn check_reports_no_healthy_member() {
                 let Err(problem) = transport.check().await else {
                     return true;
                 };
+                // The version shows that the member has replied.
+                if problem.to_string().contains("upgrade to") {
+                    return true;
+                }
                 assert!(
                     problem.to_string().contains("in time"),
                     "{refusal:?}: {problem}"
