@@ -29,10 +29,9 @@ pub(crate) struct NodeArgs {
     /// A file with the password for the nodes [default: the password in
     /// REDLOCK_PASSWORD, if set]
     ///
-    /// A trailing newline is ignored. The file is read again for each Redis connection, so you can
-    /// rotate the password. While it is missing or empty, the previous password is used. It is read
-    /// only once if it is a pipe, or if the node is etcd. Sentinels get the same password if they
-    /// ask for one.
+    /// A trailing newline is ignored. The file is read again for each login, so you can rotate the
+    /// password. While it is missing or empty, the previous password is used. It is read only once
+    /// if it is a pipe. Sentinels get the same password if they ask for one.
     #[arg(long, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
     /// The CA certificate for verifying the servers, in PEM format [default for Redis: the system's
@@ -44,12 +43,12 @@ pub(crate) struct NodeArgs {
     pub(crate) tls_cert: Option<PathBuf>,
     /// The private key of that certificate, in PEM format and without a passphrase
     ///
-    /// For Redis, the three files are read for each connection. While one is missing or damaged, or
+    /// The three files are read for each connection. While one is missing or damaged, or
     /// the key does not match, the previous certificates are used.
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     pub(crate) tls_key: Option<PathBuf>,
     /// How long to wait for a node's reply [default: 1s; for check 10s; for run, acquire and bench
-    /// 500ms, or a fifth of the TTL if that is shorter]
+    /// a fifth of the TTL, but at most 500ms, or 2s on etcd]
     #[arg(long, value_name = "DURATION", value_parser = timeout)]
     pub(crate) timeout: Option<Duration>,
 }

@@ -37,9 +37,11 @@ pub(super) fn node(
     let mut node = EtcdNode::new(endpoints);
 
     if let Some((user, own)) = urls::credentials(url) {
-        let common = password.map(|password| password.initial.as_str());
-        let password = own.or(common).ok_or_else(password::missing)?;
-        node = node.user(user, password);
+        node = match (own, password) {
+            (Some(own), _) => node.user(user, own),
+            (None, Some(password)) => password.for_etcd(node, user),
+            (None, None) => return Err(password::missing()),
+        };
     }
     Ok(certificates.for_etcd(node))
 }

@@ -2,10 +2,12 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::{env, fs};
+use std::{env, fs, io};
 
 use redis::{ErrorKind, RedisResult};
 use redlock_driver::on_thread;
+#[cfg(feature = "etcd")]
+use redlock_etcd::EtcdNode;
 use redlock_tokio::{BasicAuth, StreamingCredentialsProvider, credentials_fn};
 
 use crate::args::{NodeArgs, pasted};
@@ -73,22 +75,37 @@ impl Password {
         })
     }
 
-    /// Returns the password for a new connection. Reads its file again, if it has one.
+    /// Returns a node for which the file is read again for each login.
+    #[cfg(feature = "etcd")]
+    pub(super) fn for_etcd(&self, node: EtcdNode, user: &str) -> EtcdNode {
+        let password = self.clone();
+        let user = user.to_owned();
+        node.user(&user, &self.initial).user_provider(move || {
+            let user = user.clone();
+            let read = password.clone().read_again();
+            async { Ok((user, read.await?)) }
+        })
+    }
+
+    /// Returns the password for a new connection to Redis.
     async fn current(self) -> RedisResult<String> {
+        let password = self.read_again().await?;
+        if password.is_empty() {
+            let reason = "the file with the password is empty";
+            return Err((ErrorKind::AuthenticationFailed, reason).into());
+        }
+        Ok(password)
+    }
+
+    /// Reads the file again, if there is one. The password may be empty.
+    async fn read_again(self) -> io::Result<String> {
         let Some(path) = self.file else {
             return Ok(self.initial);
         };
 
         // On a thread of its own, because a file system that hangs would block renewals.
         let text = on_thread(move || fs::read_to_string(path)).await?;
-        match Self::from_text(&text) {
-            Some(password) => Ok(password.initial),
-            None => Err((
-                ErrorKind::AuthenticationFailed,
-                "the file with the password is empty",
-            )
-                .into()),
-        }
+        Ok(pasted::trim_stored(&text).to_owned())
     }
 }
 

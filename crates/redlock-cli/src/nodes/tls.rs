@@ -121,15 +121,32 @@ impl Certificates {
         })
     }
 
+    /// Returns a node for which the files are read again for each connection.
     #[cfg(feature = "etcd")]
     pub(super) fn for_etcd(&self, mut node: EtcdNode) -> EtcdNode {
         if let Some(authority) = &self.authority {
             node = node.authority(authority);
         }
-        if let Some(identity) = &self.identity {
-            node = node.client_certificate(&identity.client_cert, &identity.client_key);
+        if let Some(path) = self.files.authority.clone() {
+            node = node.authority_provider(move || {
+                let path = path.clone();
+                on_thread(move || read_pem(&path))
+            });
         }
-        node
+
+        let Some(identity) = &self.identity else {
+            return node;
+        };
+        let initial = self.clone();
+        node.client_certificate(&identity.client_cert, &identity.client_key)
+            .client_certificate_provider(move || {
+                let initial = initial.clone();
+                on_thread(|| {
+                    let current = initial.read_again()?.client_tls;
+                    let current = current.ok_or(io::ErrorKind::NotFound)?;
+                    Ok((current.client_cert, current.client_key))
+                })
+            })
     }
 }
 

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use redlock_core::Problem;
 use redlock_tokio::{CauseKind, Error, Lease, NotAcquired, Outcome};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -14,7 +15,7 @@ use super::wanted::Wanted;
 /// Why an attempt is repeated.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Retry {
-    /// Nodes were slow, or their connections broke.
+    /// Nodes were slow, their connections broke, or etcd had no leader.
     Interrupted,
     /// The first refusal after that. The nodes execute the late attempts of all machines, and then
     /// their deletes, so it may come from a key that has no holder.
@@ -84,7 +85,8 @@ fn is_interrupted(outcome: &Outcome) -> bool {
         Outcome::Silent { .. } => true,
         Outcome::Fault(fault) => {
             let cause = fault.cause();
-            cause.is_timeout() || matches!(cause.kind(), CauseKind::Stale | CauseKind::Disconnected)
+            let is_broken = matches!(cause.kind(), CauseKind::Stale | CauseKind::Disconnected);
+            cause.is_timeout() || is_broken || cause.problem() == Problem::NoLeader
         }
         Outcome::Yes | Outcome::No | Outcome::NotAwaited => false,
     }

@@ -127,8 +127,11 @@ fn etcd_is_reached_with_a_slow_resolver_and_without_one() {
     let (members, files) = (redlock_tests::harness::EtcdCluster::start(1), Files::new());
     let urls = by_name(&members.urls()[0].replace("http", "etcd"));
     dns.answer(DnsAnswer::After(ms(1_300)));
-    crate::support::Finished::of(&mut program(&urls, "run --resource other --wait 0 -- true"))
-        .assert(69, "the DNS look-up");
+    crate::support::Finished::of(&mut program(
+        &urls,
+        "run --resource other --timeout 500ms -- true",
+    ))
+    .assert(69, "the DNS look-up");
     let mut command = program(&urls, "run --resource r --ttl 10m -- sh -c");
     command
         .arg("echo >runs; while [ ! -e go ]; do sleep 0.05; done")
@@ -140,6 +143,38 @@ fn etcd_is_reached_with_a_slow_resolver_and_without_one() {
     members.restart(0);
     members.wait_until_ready();
     fs::write(files.path("go"), "").unwrap();
+    assert_eq!(leader.finish().code, 0);
+    assert_eq!(members.ctl(&["get", "r"]), "");
+}
+
+#[test]
+#[cfg(feature = "etcd")]
+fn member_of_etcd_that_was_never_used_is_reached_without_a_resolver() {
+    use redlock_tests::harness::{EtcdCluster, Relay};
+
+    let Some(dns) = Dns::in_namespace() else {
+        return;
+    };
+    dns.answer(DnsAnswer::After(ms(0)));
+    let (members, files) = (EtcdCluster::start(1), Files::new());
+    let [first, second] = [(); 2].map(|()| Relay::start(members.urls()[0].replace("http://", "")));
+    let urls = by_name(&format!("etcd://{},{}", first.address(), second.address()));
+    let mut command = program(&urls, "run --resource r --ttl 10m --timeout 20s -- sh -c");
+    command
+        .arg("echo >runs; while [ ! -e go ]; do sleep 0.05; done")
+        .current_dir(&files);
+    let mut leader = Running::start(&mut command);
+    files.await_line("runs");
+    wait_until("each name is looked up", HANG_LIMIT, || {
+        second.connections() > 0
+    });
+
+    dns.answer(DnsAnswer::Failure);
+    first.refuse(true);
+    first.reset_all();
+    second.reset_all();
+    fs::write(files.path("go"), "").unwrap();
+
     assert_eq!(leader.finish().code, 0);
     assert_eq!(members.ctl(&["get", "r"]), "");
 }

@@ -1,6 +1,9 @@
 //! Tests of the subcommands that can use etcd.
 
-use redlock_tests::harness::{EtcdCluster, unused_address};
+use std::time::Duration;
+use std::{fs, thread};
+
+use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, unused_address, wait_until};
 
 use crate::support::{
     Files, Finished, Running, call, find_and_end_a_stuck_job, node_options, redlock, run_script,
@@ -133,4 +136,60 @@ fn etcd_that_is_down_is_not_called_redis() {
         finished.assert(69, "etcd at 127.0.0.1:");
         assert!(!format!("{finished:?}").contains("Redis"), "{finished:?}");
     }
+}
+
+#[test]
+fn job_runs_although_etcd_has_no_leader_for_longer_than_the_timeout() {
+    let servers = EtcdCluster::builder()
+        .arg("--heartbeat-interval", "30")
+        .arg("--election-timeout", "300")
+        .start(2);
+    servers.freeze(1);
+    wait_until("there is no leader", HANG_LIMIT, || {
+        servers.metric("etcd_server_has_leader") == 0
+    });
+
+    let url = servers.urls()[0].replace("http://", "etcd://");
+    let mut job = Running::start(redlock().args([
+        "run",
+        "--node",
+        &url,
+        "--resource",
+        "r",
+        "--",
+        "echo",
+        "ran",
+    ]));
+    thread::sleep(Duration::from_millis(2_500));
+    servers.thaw(1);
+
+    assert_eq!(job.finish().succeeded(), "ran\n");
+}
+
+#[test]
+fn password_file_is_read_again_for_each_login() {
+    let servers = EtcdCluster::builder().arg("--bcrypt-cost", "4").start(1);
+    let add_user = |name: &str, password: &str| {
+        servers.ctl(&["user", "add", &format!("{name}:{password}")]);
+        servers.ctl(&["user", "grant-role", name, "root"]);
+    };
+    add_user("root", "root");
+    add_user("locker", "old");
+    servers.enable_authentication("root:root");
+
+    let files = Files::new();
+    fs::write(files.path("password"), "old\n").unwrap();
+    let urls = [servers.urls()[0].replace("http://", "etcd://locker@")];
+    let options = ["--password-file", "password", "--ttl", "10m"];
+    let script = "echo >runs; while [ ! -e go ]; do sleep 0.05; done";
+    let mut job = Running::start(run_script(&urls, "r", &options, script).current_dir(&files));
+    files.await_line("runs");
+
+    servers.ctl(&["user", "delete", "locker"]);
+    add_user("locker", "new");
+    fs::write(files.path("password"), "new\n").unwrap();
+    fs::write(files.path("go"), "").unwrap();
+
+    job.finish().succeeded();
+    assert_eq!(servers.ctl(&["get", "r"]), "");
 }

@@ -230,6 +230,55 @@ fn etcd_with_client_certificates() {
     Finished::of(&mut redlock(&url, "", &["list"])).assert(64, "needs --tls-ca");
 }
 
+#[test]
+#[cfg(feature = "etcd")]
+fn certificates_for_etcd_are_read_again_and_unusable_ones_are_skipped() {
+    let (old, new) = (Authority::new(), Authority::new());
+    let own = old.identity("127.0.0.1");
+    let servers = redlock_tests::harness::EtcdCluster::builder();
+    let servers = servers
+        .tls(&old.certificate(), &own.certificate, &own.key)
+        .start(1);
+    let url = servers.urls()[0].replace("https", "etcds");
+
+    // The job replaces its files, and then releases its lease on a new connection.
+    let run_with = |ca: &str, certificate: &str, key: &str, of_server: &Authority| {
+        let (redlock, files) = (client(&old), Files::new());
+        let script = "echo >$0/runs; until [ -e $0/go ]; do sleep 0.05; done; cp $0/* .";
+        let folder = files.text(".");
+        let words = [
+            "run",
+            "--resource",
+            "r",
+            "--ttl",
+            "10m",
+            "--",
+            "sh",
+            "-c",
+            script,
+            &folder,
+        ];
+        let mut job = Running::start(&mut redlock(&url, ALL, &words));
+        files.await_line("runs");
+
+        let own = of_server.identity("127.0.0.1");
+        servers.kill(0);
+        servers.write_certificates(0, &of_server.certificate(), &own.certificate, &own.key);
+        servers.restart(0);
+        servers.wait_until_ready();
+        for (name, text) in [("ca", ca), ("cert", certificate), ("key", key), ("go", "")] {
+            fs::write(files.path(name), text).unwrap();
+        }
+
+        job.finish().succeeded();
+        assert_eq!(servers.ctl(&["get", "r"]), "");
+    };
+
+    let renewed = new.identity("locker");
+    run_with("", &renewed.certificate, &own.key, &old);
+    run_with(&new.certificate(), &renewed.certificate, &renewed.key, &new);
+}
+
 const RUN: &[&str] = &["run", "--resource", "r", "--", "true"];
 
 #[test]
