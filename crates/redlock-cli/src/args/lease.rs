@@ -138,7 +138,7 @@ pub(crate) enum OnLost {
 #[derive(Args, Debug)]
 pub(crate) struct LeaseArgs {
     /// How long to wait for the lease: a duration, 0 to try once, or forever [default: try once,
-    /// but retry for up to 10s if Redis is slow or a connection breaks, unless --timeout is given]
+    /// but retry for up to 10s if a node is slow or a connection breaks, unless --timeout is given]
     #[arg(long, value_name = "DURATION", value_parser = wait_limit)]
     pub(crate) wait: Option<WaitLimit>,
     /// With --wait: the pause after a failed attempt. The pause ends early if the resource is
