@@ -21,10 +21,10 @@
 //! let members = ["http://etcd-a:2379", "http://etcd-b:2379", "http://etcd-c:2379"];
 //! let manager = Manager::single(EtcdNode::new(members), Config::default())?;
 //!
-//! let lease = manager.lock("orders:42").acquire().await?;
-//! println!("{}", lease.require_fencing_token()?); // every lease has one
-//! lease.release().await?;
+//! let lock = manager.lock("orders:42");
+//! let token = lock.run(async |lease| lease.require_fencing_token()).await; // every lease has one
 //! manager.close().await;
+//! println!("{}", token??);
 //! # Ok(())
 //! # }
 //! ```
