@@ -37,7 +37,8 @@ enum Drift {
 
 impl Config {
     /// Starts from the defaults: ttl 30 s, 3 attempts, 200 ms between them, drift factor 0.01,
-    /// operation timeout `min(ttl / 5, 500 ms)` or on etcd `min(ttl / 5, 2 s)`, no automatic renewal.
+    /// operation timeout `min(ttl / 5, 500 ms)` or on etcd `min(ttl / 5, 2 s)`, no automatic
+    /// renewal.
     pub fn builder() -> ConfigBuilder {
         ConfigBuilder::default()
     }

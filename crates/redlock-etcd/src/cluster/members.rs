@@ -213,5 +213,6 @@ fn other_cluster() -> Cause {
     Cause::described(CauseKind::UnexpectedReply, text).with_problem(Problem::OtherCluster)
 }
 
-/// How often an address that leads to another cluster gets a new connection, while requests need it.
+/// How often an address that leads to another cluster gets a new connection, while requests need
+/// it.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
