@@ -18,6 +18,7 @@ mod holder_change;
 mod instructions;
 mod measure;
 mod options;
+mod overload;
 mod plots;
 mod several;
 mod slow;
@@ -43,6 +44,7 @@ fn main() -> Result<(), Failure> {
         Some((role, arguments)) if role == worker_process::ROLE => worker_process::main(arguments),
         Some((role, arguments)) if role == instructions::ROLE => instructions::main(arguments),
         Some((role, arguments)) if role == waiting::relay::ROLE => waiting::relay::main(arguments),
+        Some((role, arguments)) if role == overload::ROLE => overload::main(arguments),
         _ => run(&Options::parse(&arguments)?),
     }
 }
@@ -66,6 +68,7 @@ fn run(options: &Options) -> Result<(), Failure> {
             Group::Sites => waiting::sites::run(options)?,
             Group::Several => several::run(options)?,
             Group::Slow => slow::run(options)?,
+            Group::Overload => overload::run(options)?,
             Group::Etcd => waiting::etcd::run(options)?,
             Group::Cluster => cluster::run(options)?,
             Group::Fencing => fencing(options)?,

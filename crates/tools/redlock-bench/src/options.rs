@@ -14,6 +14,7 @@ pub(crate) enum Group {
     Sites,
     Several,
     Slow,
+    Overload,
     Etcd,
     Cluster,
     Fencing,
@@ -23,7 +24,7 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::Cycles,
         Self::Connections,
         Self::HolderChange,
@@ -33,6 +34,7 @@ impl Group {
         Self::Sites,
         Self::Several,
         Self::Slow,
+        Self::Overload,
         Self::Etcd,
         Self::Cluster,
         Self::Fencing,
@@ -52,6 +54,7 @@ impl Group {
             Self::Sites => "sites",
             Self::Several => "several",
             Self::Slow => "slow",
+            Self::Overload => "overload",
             Self::Etcd => "etcd",
             Self::Cluster => "cluster",
             Self::Fencing => "fencing",
@@ -115,11 +118,11 @@ impl Options {
     }
 
     /// Returns whether to run a workload. `--only` takes a part of its name or of its group's name. A long workload
-    /// runs only with `--long`, but those of the group `held` also run if `--only` names them.
+    /// runs only with `--long`, but those of `held` and `overload` also run if `--only` names them.
     pub(crate) fn wants(&self, group: Group, workload: &str, long: bool) -> bool {
         let is_long = long && !self.long;
         match &self.only {
-            Some(only) if group == Group::Held => {
+            Some(only) if matches!(group, Group::Held | Group::Overload) => {
                 group.name().contains(only) || workload.contains(only)
             }
             Some(only) => !is_long && (group.name().contains(only) || workload.contains(only)),

@@ -12,7 +12,7 @@ use crate::harness::util::clock::Stopwatch;
 /// small ones behind it.
 #[derive(Debug)]
 pub struct NarrowLink {
-    url: String,
+    port: u16,
     rate: Arc<Mutex<u32>>,
 }
 
@@ -24,7 +24,7 @@ impl NarrowLink {
     pub fn start(target: &str, rate: u32) -> Self {
         let (listener, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), target.to_owned());
         let link = Self {
-            url: format!("redis://{}/", listener.local_addr().unwrap()),
+            port: listener.local_addr().unwrap().port(),
             rate: Arc::new(Mutex::new(rate)),
         };
         // The buffer has 4 MB, as much as Linux lets a socket send.
@@ -55,7 +55,12 @@ impl NarrowLink {
 
     /// Returns the URL for clients.
     pub fn url(&self) -> String {
-        self.url.clone()
+        format!("redis://127.0.0.1:{}/", self.port)
+    }
+
+    /// Returns the port for clients.
+    pub const fn port(&self) -> u16 {
+        self.port
     }
 
     /// Changes the rate, also for the bytes that are in the buffer.

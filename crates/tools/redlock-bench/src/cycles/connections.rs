@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use redis::{Client, TlsCertificates};
+use redis::Client;
 use redlock_tests::harness::{Relay, SentinelDeployment, Server};
-use redlock_tls_tests::{Authority, TlsServer};
 use redlock_tokio::{Config, Manager};
 
 use super::figures::{self, Figures};
@@ -13,6 +12,7 @@ use super::workload::{Outage, Workload};
 use crate::failure::Failure;
 use crate::measure::cpu_time::cpu_time;
 use crate::measure::runtime::in_one_thread;
+use crate::measure::servers::tls_server;
 use crate::options::{Group, Options};
 use crate::subject::{Baseline, Kind, Stragglers, Subject};
 
@@ -40,19 +40,8 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
         |name, tasks| Workload::new(name, 1, tasks, (10_000 / tasks).min(2_000), Outage::None);
     for (name, tasks) in [("TLS, alone", 1), ("TLS, 64 tasks", 64)] {
         if wants(name) {
-            // It fails if there is one already.
-            #[allow(deprecated, reason = "local servers need no post-quantum key exchange")]
-            let _ = rustls::crypto::ring::default_provider().install_default();
-            let authority = Authority::new();
-            let server = TlsServer::start(&authority, &authority.identity("127.0.0.1"), false);
-            let root_cert = Some(authority.certificate().into_bytes());
-            let client = Client::build_with_tls(
-                server.url(),
-                TlsCertificates {
-                    client_tls: None,
-                    root_cert,
-                },
-            )?;
+            let (server, certificates) = tls_server();
+            let client = Client::build_with_tls(server.url(), certificates)?;
             compare(&workload(name, tasks), &client, 0, options.rounds())?;
         }
     }

@@ -2,7 +2,6 @@
 
 mod renewals;
 
-use std::fs;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
@@ -14,6 +13,7 @@ use redlock_tokio::{Config, Lease, Renewal};
 
 use crate::failure::Failure;
 use crate::measure::cpu_time::cpu_time;
+use crate::measure::memory::resident;
 use crate::measure::servers::urls;
 use crate::measure::statistics::quantile;
 use crate::subject;
@@ -124,19 +124,6 @@ fn origin() -> Instant {
     // Leases were requested before this call, and no time may lie before the origin.
     let now = Instant::now();
     now.checked_sub(Duration::from_secs(60)).unwrap_or(now)
-}
-
-/// Returns the resident memory of this process, in bytes.
-fn resident() -> Result<u64, Failure> {
-    let status = fs::read_to_string("/proc/self/status")?;
-    let kib = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB"));
-    Ok(kib
-        .ok_or("no VmRSS in /proc/self/status")?
-        .trim()
-        .parse::<u64>()?
-        * 1024)
 }
 
 fn print(bytes: f64, grown: f64, renewals: Renewals, lost: usize, used: Duration) {

@@ -3,6 +3,7 @@
 pub(crate) mod command_count;
 pub(crate) mod cpu_latency;
 pub(crate) mod cpu_time;
+pub(crate) mod memory;
 pub(crate) mod monotonic;
 pub(crate) mod runtime;
 pub(crate) mod servers;

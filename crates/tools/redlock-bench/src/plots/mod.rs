@@ -1,5 +1,6 @@
 //! The plots of `docs/internals/benchmarks.md`.
 
 pub(crate) mod cycles;
+pub(crate) mod overload;
 pub(crate) mod svg;
 pub(crate) mod waiting;

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
-use super::svg::{self, colour, text};
+use super::svg::{self, text};
 use crate::subject::Kind;
 
 /// What was measured for one subject and number of clients.
@@ -56,23 +56,14 @@ fn panel(
     }
     // The last is drawn on top.
     for (kind, _) in LEGEND.into_iter().rev() {
-        let (mut line, colour) = (String::new(), colour(kind));
+        let mut corners = Vec::new();
         for point in points.iter().filter(|point| point.kind == kind) {
-            let (x, y) = (x(point), y(height(point)));
-            write!(line, "{x:.0},{y:.0} ")?;
-            writeln!(
-                svg,
-                "<circle cx='{x:.0}' cy='{y:.0}' r='3.5' fill='{colour}'/>"
-            )?;
+            corners.push((x(point), y(height(point))));
             if kind == Kind::Redlock {
-                text(svg, (x, 256.0), "middle", &point.clients.to_string())?;
+                text(svg, (x(point), 256.0), "middle", &point.clients.to_string())?;
             }
         }
-        writeln!(
-            svg,
-            "<polyline points='{}' fill='none' stroke='{colour}' stroke-width='2'/>",
-            line.trim()
-        )?;
+        svg::line(svg, kind, &corners)?;
     }
     Ok(())
 }
