@@ -82,6 +82,11 @@ fn work(stats: &Stats) -> String {
             stats.unreachable,
             "Calls that failed because too few nodes gave a usable reply.",
         ),
+        (
+            "overloaded",
+            stats.overloaded,
+            "Calls that failed because there were more than the servers can take.",
+        ),
         ("renewed", stats.renewed, "Successful renewals."),
         (
             "renewals_failed",

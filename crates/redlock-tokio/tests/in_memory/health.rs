@@ -28,6 +28,24 @@ fn outage(manager: &Manager, node: usize) -> Option<(Duration, CauseKind)> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn busy_node_is_not_down_while_it_replies_to_other_requests() {
+    let server = MemoryServer::new(Tokio::default());
+    let manager = Manager::single(&server, Config::default()).unwrap();
+    let [first, second] = ["a", "b"].map(|name| manager.lock(name));
+
+    server.set_reply_delay(ms(400));
+    let behind = async {
+        sleep(ms(10)).await;
+        server.set_reply_delay(ms(800));
+        second.try_acquire().await
+    };
+    let (in_time, late) = tokio::join!(first.try_acquire(), behind);
+
+    assert!(in_time.is_ok() && late.is_err());
+    assert_eq!(outage(&manager, 0), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn node_that_refuses_every_other_lease_is_logged_once_a_second() {
     let (server, warnings) = (MemoryServer::new(Tokio::default()), Warnings::record());
     let manager = Manager::single(&server, Config::default()).unwrap();

@@ -42,7 +42,7 @@ pub(super) const PARTS: &[Part] = &[
     part("crates/redlock-claims/src/lib.rs", ""),
     part(
         "tests/simulation/src/lib.rs",
-        "!cluster::frozen_shard !cluster::steady !queue::deployments !sentinel::probes \
+        "!cluster::frozen_shard !cluster::steady !overload:: !queue::deployments !sentinel::probes \
          !several::waiters !slow::close::close_deletes_more !slow::slow_incidents !steady:: \
          !waiting::bystander !waiting::line::old_key_costs !waiting::names::no_manager",
     ),
