@@ -204,6 +204,8 @@ const SEEDS: Selection = tests(
         "keep_their_rate",
         "no_manager_is_passed_over",
         "ten_waiters_for_each",
+        "service_recovers",
+        "capacity_is_served",
     ],
 );
 
