@@ -33,7 +33,7 @@ pub(super) enum Work {
 pub(super) enum Pod {
     Leases(Manager, Work),
     Threads(redlock_blocking::Manager),
-    Queue(Manager, Claims<Tokio>),
+    Queue(Manager, Box<Claims<Tokio>>),
     Library(Subject, Duration),
 }
 
@@ -50,7 +50,7 @@ impl Pod {
             Work::Add => {
                 let manager = deployment.manager()?;
                 let queue = Claims::new(&manager, "jobs")?;
-                Self::Queue(manager, queue)
+                Self::Queue(manager, Box::new(queue))
             }
             Work::Cycle(kind, limit) => {
                 Self::Library(Subject::new(kind, deployment.urls()?).await?, limit)
