@@ -7,7 +7,7 @@ use redlock_driver::{Token, Ttl};
 
 /// The extensions that are under way. etcd cannot tell in which order they were sent.
 #[derive(Clone, Default)]
-pub(crate) struct Extensions(Arc<Mutex<BTreeMap<Id, Ttl>>>);
+pub(crate) struct Extensions(Arc<Mutex<BTreeMap<Id, Demand>>>);
 
 /// Ordered by its fields, so the extensions of one lease are next to each other in the map.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -18,11 +18,19 @@ struct Id {
     number: u64,
 }
 
+/// What the etcd lease of an extension must cover. It changes whenever a later extension begins.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Demand {
+    /// The longest ttl of this extension and the later ones.
+    pub(super) ttl: Ttl,
+    later_extensions: u64,
+}
+
 /// An extension, which is under way until this is dropped.
 pub(crate) struct Extension {
     all: Extensions,
     id: Id,
-    requested: Ttl,
+    requested: Demand,
 }
 
 impl Extensions {
@@ -36,27 +44,31 @@ impl Extensions {
         let mut all = self.lock();
 
         let mut next = 0;
-        for (earlier, earlier_ttl) in all.range_mut(id(0)..=id(u64::MAX)) {
-            *earlier_ttl = ttl.max(*earlier_ttl);
+        for (earlier, demand) in all.range_mut(id(0)..=id(u64::MAX)) {
+            demand.ttl = ttl.max(demand.ttl);
+            demand.later_extensions += 1;
             next = earlier.number + 1;
         }
 
-        all.insert(id(next), ttl);
+        let requested = Demand {
+            ttl,
+            later_extensions: 0,
+        };
+        all.insert(id(next), requested);
         Extension {
             all: self.clone(),
             id: id(next),
-            requested: ttl,
+            requested,
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Id, Ttl>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Id, Demand>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Extension {
-    /// Returns the longest ttl of this extension and those that have begun since.
-    pub(super) fn ttl(&self) -> Ttl {
+    pub(super) fn demand(&self) -> Demand {
         self.all
             .lock()
             .get(&self.id)

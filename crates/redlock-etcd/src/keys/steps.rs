@@ -136,9 +136,9 @@ impl Keys {
         loop {
             // On a slow disk a read takes as long as a write, and three in a row may not fit into
             // the timeout.
-            let ttl = extension.ttl();
+            let demand = extension.demand();
             let (read, granted) =
-                tokio::join!(self.read_own(keys, value, end), self.grant(ttl, end));
+                tokio::join!(self.read_own(keys, value, end), self.grant(demand.ttl, end));
             let Ok(Some(old)) = read else {
                 if let Ok(unused) = granted {
                     self.revoke(unused);
@@ -147,10 +147,9 @@ impl Keys {
             };
             let lease = granted?;
 
-            // A later extension may have overtaken this one, and its time must not be shortened.
-            // `ttl()` is the longest ttl of this extension and all that have begun since. After the
-            // read, it includes the extension that has written `old`.
-            if extension.ttl() > ttl {
+            // An extension that has begun after the grant may have written `old`. Even with the same
+            // ttl, its caller counts on more time than this etcd lease has left.
+            if extension.demand() != demand {
                 self.revoke(lease);
                 continue;
             }

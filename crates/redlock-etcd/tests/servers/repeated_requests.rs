@@ -178,6 +178,28 @@ async fn delayed_extension_does_not_shorten_a_later_one() {
     }
 }
 
+/// The first etcd lease of the delayed extension ends before the validity of the later one.
+#[tokio::test]
+async fn extension_that_is_overtaken_with_the_same_ttl_gets_a_new_etcd_lease() {
+    let servers = EtcdCluster::start(1);
+    let relay = GrpcRelay::start(&servers).await;
+    let client = client(&relay);
+    client.send("r", acquire()).await.unwrap();
+
+    for _ in 0..3 {
+        relay.edit_reply("LeaseGrant", <[u8]>::to_vec);
+    }
+    let held = relay.hold_request("Range");
+    let later = async {
+        let _held = held.await;
+        client.send("r", extend(600)).await
+    };
+
+    let replies = tokio::join!(client.send("r", extend(600)), later);
+    assert_eq!(replies, (Ok(Reply::Int(1)), Ok(Reply::Int(1))));
+    assert_eq!(relay.clear(), 0, "a grant is missing");
+}
+
 /// A member that has passed a write on to a dead leader does not reply to it, also after the election.
 #[tokio::test]
 async fn write_without_a_reply_is_sent_to_the_same_member_again() {
