@@ -144,8 +144,14 @@ impl<L> AcquireWindow<L> {
             timeout: slot.timeout,
         };
 
+        let has_timed_out = match end {
+            SlotEnd::Replied => sample.took >= slot.timeout,
+            // A transport such as etcd's gives up a little early, so that it can name the cause.
+            SlotEnd::NoReply => sample.took >= slot.timeout - slot.timeout / 8,
+        };
+
         match end {
-            _ if sample.took >= slot.timeout => {
+            _ if has_timed_out => {
                 self.size.on_timeout(sample, self.in_flight);
                 self.size.postpone_opening(now, slot.timeout);
             }
@@ -234,6 +240,18 @@ mod tests {
             });
 
         assert_eq!(sizes, [1_024, 2, 1_024, 3_072]);
+    }
+
+    #[test]
+    fn fault_counts_as_a_timeout_only_shortly_before_it() {
+        for (took, size) in [(100, 1_024), (475, 2)] {
+            let mut window = AcquireWindow::new();
+            for slot in fill(&mut window, 0) {
+                window.leave(at(took), slot, SlotEnd::NoReply);
+            }
+
+            assert_eq!(fill(&mut window, took).len(), size);
+        }
     }
 
     #[test]
