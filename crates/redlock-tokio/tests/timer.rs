@@ -2,17 +2,67 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::future::poll_fn;
 use std::sync::mpsc;
-use std::thread;
+use std::task::Poll;
 use std::time::Duration;
+use std::{mem, thread};
 
+use futures_util::FutureExt as _;
 use redlock_tests::harness::{HANG_LIMIT, Server, Stopwatch};
-use redlock_tokio::{Config, LossReason, Manager, MemoryServer, Tokio};
+use redlock_tokio::{Config, LossReason, Manager, MemoryServer, Renewal, Tokio};
 use tokio::runtime::{Handle, Runtime};
-use tokio::time::sleep;
+use tokio::time::{advance, sleep};
 
 fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
+}
+
+#[test]
+fn many_leases_are_renewed_on_a_runtime_whose_tasks_get_few_turns() {
+    // By default, tokio fires its timers only after 61 polls.
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .event_interval(1)
+        .build();
+    runtime.unwrap().block_on(renew_beside_a_busy_task());
+}
+
+async fn renew_beside_a_busy_task() {
+    let config = Config::builder()
+        .ttl(ms(3_000))
+        .auto_renew(Renewal::ThirdOfTtl);
+    let server = MemoryServer::new(Tokio::default());
+    let manager = Manager::single(server, config.build().unwrap()).unwrap();
+    let mut leases = Vec::new();
+    for number in 0..1_500 {
+        leases.push(manager.lock(format!("r{number}")).acquire().await.unwrap());
+    }
+
+    // This task takes 100 ms of each turn.
+    let busy = tokio::spawn(async {
+        for _ in 0..40 {
+            let _ = advance(ms(100)).now_or_never();
+            yield_to_each_task_once().await;
+        }
+    });
+    busy.await.unwrap();
+
+    assert!(leases.iter().all(redlock_tokio::Lease::is_valid));
+}
+
+/// Goes to the end of the run queue. `tokio::task::yield_now` lets other tasks run several times.
+async fn yield_to_each_task_once() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -184,7 +184,18 @@ impl<R: Runtime> TimerDriver<R> {
     fn take_due(&self, armed: Option<Instant>, due: &mut Due) -> Option<NextSleep> {
         let now = self.runtime.now();
         let mut state = lock(&self.state);
-        while due.expired.len() < MAX_EXPIRED_AT_ONCE
+
+        // On a busy runtime this task gets few turns. With a few targets in each, renewals would
+        // wait behind an ever longer backlog of calls that are to be refused.
+        let earliest = state.deadlines.earliest();
+        let is_behind = earliest.is_some_and(|it| now.saturating_since(it) > MAX_LAG);
+        let limit = if is_behind {
+            MAX_EXPIRED_WHEN_BEHIND
+        } else {
+            MAX_EXPIRED_AT_ONCE
+        };
+
+        while due.expired.len() < limit
             && let Some(target) = state.deadlines.pop_expired(now)
         {
             due.expired.push(target);
@@ -322,3 +333,9 @@ const MAX_SLEEP: Duration = Duration::from_secs(1);
 
 /// How many targets are called before other tasks of the runtime get to run.
 const MAX_EXPIRED_AT_ONCE: usize = 32;
+
+/// The same if a deadline has passed for longer than [`MAX_LAG`]. That is more than a window
+/// admits, and a node has room for as many renewals.
+const MAX_EXPIRED_WHEN_BEHIND: usize = 8_192;
+
+const MAX_LAG: Duration = Duration::from_millis(50);
