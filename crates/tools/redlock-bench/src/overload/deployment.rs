@@ -17,6 +17,7 @@ use crate::subject;
 /// Running servers, and how a client reaches them.
 pub(super) struct Deployment {
     target: Target,
+    managers: usize,
     _servers: Box<dyn Any>,
 }
 
@@ -143,20 +144,29 @@ impl Deployment {
             });
         }
 
-        Ok(Self::new(Target::Urls(vec![server.url()]), server))
+        // Redis reads 16 kB of each connection in a turn, so each manager would add to the capacity.
+        Ok(Self {
+            managers: 1,
+            ..Self::new(Target::Urls(vec![server.url()]), server)
+        })
     }
 
-    /// Starts one member that runs for a fifth of the time.
-    pub(super) fn etcd() -> Result<Self, Failure> {
-        let etcd = Arc::new(EtcdCluster::start(1));
-        repeat(Arc::downgrade(&etcd), |etcd| {
-            etcd.freeze(0);
+    /// Starts members that run for a fifth of the time.
+    pub(super) fn etcd(members: usize) -> Result<Self, Failure> {
+        let etcd = Arc::new(EtcdCluster::start(members));
+        repeat(Arc::downgrade(&etcd), move |etcd| {
+            (0..members).for_each(|member| etcd.freeze(member));
             thread::sleep(Duration::from_millis(40));
-            etcd.thaw(0);
+            (0..members).for_each(|member| etcd.thaw(member));
             thread::sleep(Duration::from_millis(10));
         });
 
         Ok(Self::new(Target::Etcd(etcd.urls()), etcd))
+    }
+
+    /// Returns how many managers share a lasting load.
+    pub(super) const fn managers(&self) -> usize {
+        self.managers
     }
 
     /// Makes a manager with the default settings.
@@ -181,6 +191,7 @@ impl Deployment {
     fn new(target: Target, servers: impl Any) -> Self {
         Self {
             target,
+            managers: 4,
             _servers: Box::new(servers),
         }
     }

@@ -176,7 +176,7 @@ async fn recovery(event: Event, work: Work, managers: usize) -> Result<String, F
 
 async fn sustained(start: Start, work: Work, load: f64) -> Result<String, Failure> {
     let deployment = start()?;
-    let service = Service::start(&deployment, work, 4).await?;
+    let service = Service::start(&deployment, work, deployment.managers()).await?;
     let held = service.hold(100).await?;
     let capacity = service.capacity().await;
 
@@ -240,7 +240,7 @@ async fn plot() -> Result<String, Failure> {
     Ok(format!("multiples of {capacity:.0}/s"))
 }
 
-const SUSTAINED: [(&str, Start, Work); 14] = [
+const SUSTAINED: [(&str, Start, Work); 15] = [
     ("one server", Deployment::single, Work::Run),
     ("run_within", Deployment::single, Work::RunWithin(PATIENCE)),
     ("Redlock mode", Deployment::redlock, Work::Run),
@@ -251,7 +251,8 @@ const SUSTAINED: [(&str, Start, Work); 14] = [
     ("TLS", Deployment::tls, Work::Run),
     ("threads", Deployment::single, Work::RunInThread),
     ("queue", Deployment::single, Work::Add),
-    ("etcd", Deployment::etcd, Work::Run),
+    ("etcd, one member", || Deployment::etcd(1), Work::Run),
+    ("etcd, three members", || Deployment::etcd(3), Work::Run),
     ("server's processor", Deployment::cpu_quota, Work::Run),
     ("server's disk", Deployment::slow_disk, Work::Run),
     ("client's processor", Deployment::unlimited, Work::Compute),

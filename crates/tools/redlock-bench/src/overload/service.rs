@@ -73,6 +73,10 @@ impl Service {
 
             let due = (rate * elapsed.as_secs_f64()) as u64;
             for _ in begun..due {
+                // Each request that has not ended has a clone.
+                if Arc::strong_count(self) > MAX_REQUESTS {
+                    return Err("requests pile up faster than they end".into());
+                }
                 tokio::spawn(Arc::clone(self).request());
             }
             begun = due;
@@ -129,3 +133,6 @@ impl Service {
         self.served.load(Ordering::Relaxed)
     }
 }
+
+/// With more open requests than this, a row fails before it uses up the memory of the machine.
+const MAX_REQUESTS: usize = 500_000;
