@@ -1,10 +1,12 @@
-//! Control characters in names and server errors, and how they appear in log events.
+//! Log events: control characters in names and server errors, and the warning of overload.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use redlock_tests::harness::{FakeServer, HANG_LIMIT};
 use redlock_tokio::{Config, Manager, MemoryServer, Tokio};
 use tracing::field::{Field, Visit};
@@ -104,4 +106,26 @@ async fn control_characters_are_escaped_in_logs() {
         fields.iter().all(|field| !field.contains(char::is_control)),
         "{fields:?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_calls_share_one_warning() {
+    let log = Log::default();
+    let _subscriber = subscriber::set_default(log.clone());
+    let server = MemoryServer::new(Tokio::default());
+    server.set_reply_delay(Duration::from_millis(400));
+    let manager = Manager::single(server, Config::default()).unwrap();
+
+    let call = |number| {
+        let lock = manager.lock(format!("r{number}"));
+        tokio::spawn(async move { lock.try_acquire().await })
+    };
+    let _results = join_all((0..4_500).map(call)).await;
+    assert!(manager.stats().overloaded >= 100, "{:?}", manager.stats());
+
+    let fields = log.0.lock().unwrap().clone();
+    let warnings = fields
+        .iter()
+        .filter(|field| *field == "message=overloaded: calls are refused");
+    assert_eq!(warnings.count(), 1);
 }
