@@ -280,8 +280,11 @@ impl LeaseSpec {
         quorum(self.0.nodes.len())
     }
 
-    /// Returns the value of [`Config::operation_timeout`].
-    pub(crate) fn operation_timeout(&self) -> Duration {
+    /// Returns the value of [`Config::operation_timeout`]. For the driver, and not part of the API.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn operation_timeout(&self) -> Duration {
         self.0.derived.operation_timeout
     }
 

@@ -148,7 +148,7 @@ impl<R: Runtime> LeaseInner<R> {
             follows_unanswered,
             more_follows,
             urgent,
-            reply_timeout: self.spec().config().operation_timeout(),
+            reply_timeout: self.spec().operation_timeout(),
         };
         let sent = self.send_to_node(now, request, options);
 

@@ -217,7 +217,7 @@ impl LockedLease {
 
     #[inline]
     fn operation_timeout(&self) -> Duration {
-        self.machine.spec().config().operation_timeout()
+        self.machine.spec().operation_timeout()
     }
 
     #[inline]

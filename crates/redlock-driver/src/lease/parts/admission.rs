@@ -126,6 +126,12 @@ impl Admission {
     /// Stops waiting or frees the room, and passes it on.
     #[inline]
     pub(crate) fn leave(&mut self, now: Instant, end: SlotEnd) {
+        if !matches!(self.state, AdmissionState::Outside) {
+            self.leave_window(now, end);
+        }
+    }
+
+    fn leave_window(&mut self, now: Instant, end: SlotEnd) {
         let state = mem::take(&mut self.state);
         let mut window;
         match &state {
