@@ -157,7 +157,7 @@ struct FakeState {
     /// Receivers of push messages, by the numbers of their connections.
     pushes: BTreeMap<usize, PushSender>,
     closed: usize,
-    /// Whether the test replies to the commands that check an idle connection.
+    /// Whether the test replies to the commands that test an idle connection.
     tests_idle: bool,
 }
 
@@ -183,7 +183,7 @@ impl FakeServer {
         redis::Client::open("redis://user:hunter2@127.0.0.1:1").unwrap()
     }
 
-    /// Lets the test reply to the commands that check an idle connection. By default they succeed
+    /// Lets the test reply to the commands that test an idle connection. By default they succeed
     /// at once.
     pub(super) fn test_idle(&self) {
         lock(&self.server).tests_idle = true;

@@ -30,8 +30,8 @@ pub(crate) struct Members {
     /// The settings and credentials for all members. Its host and port are not used.
     pub(in crate::redis) settings: Server,
     map: Box<Mutex<SlotMap>>,
-    /// When the map is to be checked next. `None` before the first request.
-    check_at: Mutex<Option<Instant>>,
+    /// When the map is to be asked for again. `None` before the first request.
+    map_expires_at: Mutex<Option<Instant>>,
 }
 
 impl Members {
@@ -43,7 +43,7 @@ impl Members {
             seeds,
             settings,
             map: Box::default(),
-            check_at: Mutex::default(),
+            map_expires_at: Mutex::default(),
         }
     }
 
@@ -150,12 +150,12 @@ impl Members {
             .await
     }
 
-    /// Begins a check of the map if one is due, and returns whether it did. The first one is due
-    /// [`MAP_LIFETIME`] after the first call.
-    pub(crate) fn begin_check(&self, now: Instant) -> bool {
+    /// Begins another [`MAP_LIFETIME`] if the last is over, and returns whether it did. The caller
+    /// must then ask for the map. The first call begins the first lifetime.
+    pub(crate) fn renew_map_lifetime(&self, now: Instant) -> bool {
         let next = now.saturating_add(MAP_LIFETIME);
-        let mut check_at = lock(&self.check_at);
-        let due_at = check_at.get_or_insert(next);
+        let mut map_expires_at = lock(&self.map_expires_at);
+        let due_at = map_expires_at.get_or_insert(next);
         if now < *due_at {
             return false;
         }
@@ -366,8 +366,8 @@ fn explain_refusal(cause: Cause, member: &str) -> Cause {
     rejected(&format!("write {url}")).with_problem(Problem::WrongUrl)
 }
 
-/// How long a map is used without a check. With the time that the check may take, it must stay
-/// below the 30 seconds within which a DNS change is followed.
+/// How long a map is used until it is asked for again. With the time that the query may take, it
+/// must stay below the 30 seconds within which a DNS change is followed.
 const MAP_LIFETIME: Duration = Duration::from_secs(20);
 
 /// How long a member may take before another one is asked too.

@@ -25,7 +25,7 @@ use tracing::debug;
 use super::router::ClusterConnection;
 use super::shards::ShardHandle;
 use crate::log_target;
-use crate::redis::rules::{CHECK_INTERVAL, ShardHealth};
+use crate::redis::rules::{ShardHealth, TICK_INTERVAL};
 use crate::redis::socket::Connect;
 use crate::runtime::{OnDrop, fork, lock, timeout};
 
@@ -48,17 +48,17 @@ impl<R: Connect> ClusterConnection<R> {
         let running = OnDrop::new(move || guarded.has_monitor.store(false, Ordering::SeqCst));
 
         let _ = fork::spawn(self.template.runtime(), async move {
-            let checked_id = this.monitor().await;
+            let last_seen_id = this.monitor().await;
             drop(running);
 
-            // A request may have come after the last check, and found this task running.
-            if checked_id.is_some_and(|id| id != this.last_id.load(Ordering::SeqCst)) {
+            // A request may have come after the last tick, and found this task running.
+            if last_seen_id.is_some_and(|id| id != this.last_id.load(Ordering::SeqCst)) {
                 this.start_monitor();
             }
         });
     }
 
-    /// Checks the shards until nothing is left to do. Returns the last id before the last check, or
+    /// Ticks until nothing is left to do. Returns the last id before the last tick, or
     /// `None` if the node is closed.
     async fn monitor(self: &Arc<Self>) -> Option<u64> {
         let runtime = self.template.runtime();
@@ -68,14 +68,14 @@ impl<R: Connect> ClusterConnection<R> {
         loop {
             // Both queries run during the wait, so that silent hosts in the URL do not delay a
             // failover.
-            let next_check = runtime.now().saturating_add(CHECK_INTERVAL);
+            let next_tick = runtime.now().saturating_add(TICK_INTERVAL);
             let follow_url = run_in_background(&mut url_query);
-            select(pin!(follow_url), pin!(refresh.run_until(next_check))).await;
+            select(pin!(follow_url), pin!(refresh.run_until(next_tick))).await;
 
             let now = runtime.now();
             let last_id = self.last_id.load(Ordering::SeqCst);
             let idle_time = lock(&self.shards).update_idle_time(now, last_id);
-            let health = self.check_shards(now)?;
+            let health = self.tick_shards(now)?;
 
             // Only a node that is in use asks, or a shard that stays down would be asked about for
             // ever.
@@ -85,7 +85,7 @@ impl<R: Connect> ClusterConnection<R> {
                     refresh.request();
                 }
                 // This is the query that is due once in 20 seconds.
-                if self.members.begin_check(now) {
+                if self.members.renew_map_lifetime(now) {
                     let deadline = now.saturating_add(URL_TIMEOUT);
                     url_query = Some(Box::pin(self.members.follow_url(runtime, deadline)));
                     refresh.request();
@@ -93,7 +93,7 @@ impl<R: Connect> ClusterConnection<R> {
             }
             refresh.start_if_due(now);
 
-            // An idle time of zero means that a request has come since the previous check.
+            // An idle time of zero means that a request has come since the previous tick.
             let has_requests = idle_time.is_zero() || health.has_requests;
             let watches_for_failover = health.is_watching || (health.is_waiting && is_in_use);
             let has_queries = !refresh.is_idle() || url_query.is_some();
@@ -105,7 +105,7 @@ impl<R: Connect> ClusterConnection<R> {
 
     /// Moves requests to the primaries of the latest map, and drops the shards that it does not
     /// have. Returns `None` if the node is closed.
-    fn check_shards(self: &Arc<Self>, now: Instant) -> Option<ShardHealth> {
+    fn tick_shards(self: &Arc<Self>, now: Instant) -> Option<ShardHealth> {
         let shards = lock(&self.shards).prune(now, &self.members)?;
         for shard in shards.removed {
             shard.node.close();
@@ -115,14 +115,14 @@ impl<R: Connect> ClusterConnection<R> {
         let has_manager = Arc::strong_count(self) > MONITOR_REFERENCES;
         let mut all = ShardHealth::default();
         for shard in shards.kept {
-            let health = self.check_shard(&shard, has_manager);
-            // Requests that pause, as after `TRYAGAIN`, get their next try with each check.
+            let health = self.tick_shard(&shard, has_manager);
+            // Requests that pause, as after `TRYAGAIN`, get their next try with each tick.
             let ends_pauses = true;
             let has_forwarded = self.forward(&shard.primary, ends_pauses);
 
             all.has_requests |= health.has_requests || has_forwarded;
             all.is_watching |= health.is_watching;
-            // A replaced shard counts as waiting, so that a later check comes and drops it.
+            // A replaced shard counts as waiting, so that a later tick comes and drops it.
             all.is_waiting |= shard.is_replaced;
 
             // Without a primary, the node gets the map by its own dials.
@@ -138,7 +138,7 @@ impl<R: Connect> ClusterConnection<R> {
     ///
     /// While the manager exists and the primary is not replaced, the shard also watches its recent
     /// releases, which a failover could undo.
-    fn check_shard(&self, shard: &ShardHandle<R>, has_manager: bool) -> ShardHealth {
+    fn tick_shard(&self, shard: &ShardHandle<R>, has_manager: bool) -> ShardHealth {
         let is_replaced = shard.is_replaced;
         let is_renamed = match &shard.primary {
             Some(primary) if is_replaced => self.members.map().is_renamed(primary),
@@ -159,7 +159,7 @@ impl<R: Connect> ClusterConnection<R> {
                 is_watching = machine.watch_releases(now);
             }
 
-            let health = machine.check_shard(now, is_replaced && !is_renamed);
+            let health = machine.on_tick(now, is_replaced && !is_renamed);
             ShardHealth {
                 is_watching,
                 ..health

@@ -1,6 +1,6 @@
 //! Sends each request to the primary of its slot, and on to another if it is redirected.
 //!
-//! A *shard* is the node of one primary. The *monitor* is the task that checks the shards, and
+//! A *shard* is the node of one primary. The *monitor* is the task that visits the shards, and
 //! drops those whose primaries have lost their slots.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,7 +14,7 @@ use super::health::Trackers;
 use super::shards::{ShardAddress, Shards};
 use super::slot_rules::{Redirect, hash_slot};
 use crate::redis::endpoint::Endpoint;
-use crate::redis::rules::Leaving;
+use crate::redis::rules::Rerouted;
 use crate::redis::rules::pipeline::Entry;
 use crate::redis::socket::Connect;
 use crate::redis::tasks::{ManagedConnection, ManagedOptions, Router};
@@ -185,10 +185,10 @@ impl<R: Connect> ClusterConnection<R> {
         };
 
         let has_moved = |request: &Request| self.owner(&request.key) != *from;
-        let (leaving, now) =
-            node.input(|machine, now| (machine.take_leaving(ends_pauses, has_moved), now));
-        let has_any = !leaving.is_empty();
-        for Leaving { entry, redirect } in leaving {
+        let (rerouted, now) =
+            node.input(|machine, now| (machine.take_rerouted(ends_pauses, has_moved), now));
+        let has_any = !rerouted.is_empty();
+        for Rerouted { entry, redirect } in rerouted {
             self.forward_one(now, from, entry, redirect.as_ref());
         }
 
@@ -238,7 +238,7 @@ impl<R: Connect> ClusterConnection<R> {
 
 impl<R: Connect> Router for ClusterConnection<R> {
     fn reroute(self: Arc<Self>, from: &ShardAddress) {
-        // Requests that pause wait for the next check of the monitor.
+        // Requests that pause wait for the next tick of the monitor.
         let ends_pauses = false;
         if self.forward(from, ends_pauses) {
             // If the monitor is about to end, a new id keeps it running for the requests that have

@@ -3,11 +3,11 @@
 mod encode;
 mod error;
 mod info;
+mod negotiation;
 mod packed;
 mod rejection;
 pub(super) mod reply;
 mod syntax;
-mod syntax_fallback;
 
 pub(super) use self::encode::begin_script;
 pub(crate) use self::error::is_refusal;
@@ -16,8 +16,8 @@ pub use self::error::query_cause;
 pub(super) use self::error::{MAX_CLIENTS, refused_login, unexpected_message};
 pub(super) use self::error::{breaks_connection, connect_cause, error_reply, io_error};
 pub(crate) use self::info::{InfoFields, RUN_ID, UPTIME, address_name, sentinel_cause, uptime};
+pub(super) use self::negotiation::{NOT_EXECUTED, Next, SyntaxNegotiation};
 pub use self::packed::PackedPipeline;
 pub(super) use self::rejection::is_transient;
 pub(crate) use self::reply::from_value as reply;
 pub(super) use self::syntax::Capabilities;
-pub(super) use self::syntax_fallback::{NOT_EXECUTED, Next, SyntaxFallback};

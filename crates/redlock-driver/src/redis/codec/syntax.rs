@@ -13,7 +13,7 @@
 //!
 //! A lease that cannot be released must not be acquired. So the first acquire at a node is a script
 //! too. That takes no additional round trip, and where scripts are rejected nothing was set. See
-//! [`SyntaxFallback`](super::SyntaxFallback).
+//! [`SyntaxNegotiation`](super::SyntaxNegotiation).
 //!
 //! One command is never sent to an unknown server. `SET key token IFEQ token PX ttl` makes Redis
 //! 8.6.2 and 8.6.3 corrupt their memory and crash, within seconds where keys come and go. It is
@@ -151,7 +151,7 @@ impl Capabilities {
 
     /// Learns from the reply to `DELIFEQ` without arguments, which is sent only to find out whether
     /// the command exists.
-    pub(crate) fn learn_from_probe(&mut self, reply: &Result<Reply, Fault>) {
+    pub(crate) fn learn_from_delifeq(&mut self, reply: &Result<Reply, Fault>) {
         if let Ok(Reply::Error(error)) = reply
             && error.code() == "ERR"
         {

@@ -196,11 +196,11 @@ fn delifeq_is_known_by_its_own_replies_on_the_same_connection() {
     // The connection may lead to another server.
     learn(&mut capabilities, &extend, SetIfEq, &lost());
     assert_eq!(capabilities.has_delifeq(), None);
-    capabilities.learn_from_probe(&error(
+    capabilities.learn_from_delifeq(&error(
         "ERR",
         "wrong number of arguments for 'delifeq' command",
     ));
     assert_eq!(capabilities.has_delifeq(), Some(true));
-    capabilities.learn_from_probe(&error("ERR", "unknown command 'DELIFEQ'"));
+    capabilities.learn_from_delifeq(&error("ERR", "unknown command 'DELIFEQ'"));
     assert_eq!(capabilities.has_delifeq(), Some(false));
 }

@@ -1,27 +1,6 @@
 //! Passes each input of a node to its parts, in order, and changes its [`Phase`].
-//!
-//! | term | meaning |
-//! | --- | --- |
-//! | dial | the opening of a connection |
-//! | generation | the number of a connection |
-//! | current | the connection that takes new requests |
-//! | retired | a former current connection, which stays open for its missing replies |
-//! | stalled | the last retired connection, while there is no current one |
-//! | fallback | a connection to the last known address while DNS fails. It grants no leases |
-//! | kept | the retired connection that a fallback has replaced. It is used again if it replies |
-//! | lifetime | how long a connection is used until it is *old*, and a dial replaces it |
-//! | deadline | until when the caller of a request waits |
-//! | timeout | when the lack of a reply to a request makes its connection count as stalled |
-//! | answer | a request with the result of one try |
-//! | pending | a release that waits to be sent again |
-//! | probe | a command that changes nothing, and shows whether the server replies |
-//! | held | a reply that lacks *evidence* that no failover by sentinels loses it |
-//! | check | `WAIT` and `ROLE`, which get that evidence from replicas if a sentinel is late |
-//! | entry | a request with the state of its tries. Its *sink* takes the reply to its caller |
-//! | test | the wait for the first reply on a connection that was idle, and may be dead |
-//! | view | what all sentinels say. Its *verdict* names the primary, or says why there is none |
-//! | leaving | a request on its way to another primary of a cluster |
-//! | overtaken | an acquire whose release has been sent, so that it must get no further try |
+//! The connections of a node are numbered by their generation. [`ConnectionSet`] says which of them
+//! is current, retired or stalled, and [`HostTrust`] which is a fallback while DNS fails.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -38,19 +17,20 @@ use super::connections::set::ConnectionSet;
 use super::health::HealthReporter;
 use super::jitter::Jitter;
 use super::options::{MachineOptions, ServerKind};
-use super::outbox::{Outbox, Output, Reason};
+use super::outbox::{LeaveReason, Outbox, Output};
 use super::phase::Phase;
 use super::pipeline::{
-    Answer, Batch, BatchId, BatchReplies, CallResult, Checked, Delivery, Entry, MAX_BATCH,
-    Pipeline, PipelineOptions,
+    Batch, BatchId, BatchReplies, CallResult, Delivery, EndedTry, Entry, MAX_BATCH, Pipeline,
+    PipelineOptions, ReplicaConfirmation,
 };
 use super::requests::admission::{self, RequestIds, UNMANAGED_TIMEOUT};
 use super::requests::repeated_releases::{AfterTry, LastTry, PendingReleases};
 use super::requests::waiting::{WaitingCursor, WaitingRequests};
-use super::shard::{Leaving, ShardHealth, ShardState};
+use super::shard::{Rerouted, ShardHealth, ShardState};
 use crate::redis::connect::{Progress, Resolved, Uptime, backoff};
 use crate::redis::sentinel::{
-    CheckScope, Evidence, FailoverState, Verdict, View, ViewChange, WaitPermission, failover_cause,
+    ConfirmationScope, Evidence, FailoverState, Verdict, View, ViewChange, WaitPermission,
+    failover_cause,
 };
 use crate::redis::socket::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
 use crate::request::{OpenReleases, Request, RequestId, Role, SendOptions};
@@ -183,13 +163,13 @@ impl<S> NodeMachine<S> {
             self.phase = Phase::Idle;
         }
 
-        self.fail_held(now, cause);
+        self.fail_deferred(now, cause);
         for connection in self.connections.take_all() {
             self.close_connection(now, connection, cause);
         }
         self.fail_waiting(now, cause, |_| true);
         self.releases.give_up_all(cause, &mut self.out);
-        self.fail_leaving(cause);
+        self.fail_rerouted(cause);
 
         self.dialer.on_ended();
         self.health.expect_no_reply();
@@ -218,13 +198,13 @@ impl<S> NodeMachine<S> {
         self.out.timeout()
     }
 
-    /// Counts the requests that wait, are on the current connection, leave for another primary, or
-    /// whose replies are held.
+    /// Counts the requests that wait, are on the current connection, are rerouted, or
+    /// whose replies are deferred.
     pub(crate) fn unanswered(&self) -> usize {
         let written = self.connections.current().map_or(0, Pipeline::len);
-        let leaving = self.shard.as_ref().map_or(0, |it| it.entries().len());
-        let held = self.evidence().map_or(0, |it| it.entries().len());
-        self.waiting.len() + written + leaving + held
+        let rerouted = self.shard.as_ref().map_or(0, |it| it.entries().len());
+        let deferred = self.evidence().map_or(0, |it| it.entries().len());
+        self.waiting.len() + written + rerouted + deferred
     }
 
     /// Returns whether any request is not at its end, or would be repeated after a failover.
@@ -237,7 +217,7 @@ impl<S> NodeMachine<S> {
     /// Returns whether a release is being sent again, on a connection that may reply.
     pub(crate) fn has_pending_releases(&self) -> bool {
         let written = self.connections.live_entries();
-        let mut sent = written.chain(self.leaving()).chain(self.held());
+        let mut sent = written.chain(self.rerouted()).chain(self.deferred());
         self.releases.has_pending() || sent.any(|entry| entry.repeat.is_some())
     }
 
@@ -257,10 +237,10 @@ impl<S> NodeMachine<S> {
     pub(crate) fn unconfirmed_releases(&self) -> impl Iterator<Item = &Request> {
         let written = self.connections.entries();
         written
-            .chain(self.leaving())
+            .chain(self.rerouted())
             .chain(self.waiting.entries())
             .chain(self.releases.entries())
-            .chain(self.held())
+            .chain(self.deferred())
             .filter(|entry| entry.is_open_release())
             .map(|entry| &entry.request)
     }
@@ -315,7 +295,7 @@ impl<S> NodeMachine<S> {
 
         match self.admit(now, &mut entry, options) {
             Ok(()) => self.waiting.push(entry),
-            Err(cause) => self.finish(now, entry.answer(Err(Fault::NotExecuted(cause)))),
+            Err(cause) => self.finish(now, entry.end_try(Err(Fault::NotExecuted(cause)))),
         }
         id
     }
@@ -373,7 +353,7 @@ impl<S> NodeMachine<S> {
         match self.phase {
             // A request that a fallback refuses is never written, so the connection stays idle.
             Phase::Up if self.host.refusal(request).is_some() => {}
-            Phase::Up if self.needs_test(now) => self.begin_test(now, request),
+            Phase::Up if self.needs_idle_test(now) => self.begin_idle_test(now, request),
             Phase::Up => self.mark_used(now),
             Phase::Idle | Phase::Down(_) if self.dialer.is_idle() => self.connect(now),
             // A dial, a test or a failover is under way already, or the node is closed.
@@ -381,7 +361,7 @@ impl<S> NodeMachine<S> {
         }
 
         // If the request must not be risked on an untested connection, a probe goes first.
-        if let Phase::Testing(test) = &mut self.phase
+        if let Phase::TestingIdle(test) = &mut self.phase
             && let Some(connection) = self.connections.current_mut()
         {
             test.on_request(request, is_urgent, connection);
@@ -400,7 +380,7 @@ impl<S> NodeMachine<S> {
 
         sink.or_else(|| self.releases.cancel(id))
             .or_else(|| self.shard.as_mut()?.cancel(id))
-            .or_else(|| self.cancel_held(id))
+            .or_else(|| self.cancel_deferred(id))
     }
 
     /// Returns whether there is a batch to write.
@@ -463,7 +443,7 @@ impl<S> NodeMachine<S> {
         while let Some(quarantine) = self.health.quarantine() {
             let fault_of = |request: &Request| request.check(quarantine, now).err();
             match self.waiting.fail_next(&mut cursor, fault_of) {
-                Some(answer) => self.finish(now, answer),
+                Some(ended) => self.finish(now, ended),
                 None => break,
             }
         }
@@ -474,8 +454,8 @@ impl<S> NodeMachine<S> {
         let fault_of = |it: &Request| fails(it).then(|| Fault::NotExecuted(cause.clone()));
 
         let mut cursor = WaitingCursor::default();
-        while let Some(answer) = self.waiting.fail_next(&mut cursor, fault_of) {
-            self.finish(now, answer);
+        while let Some(ended) = self.waiting.fail_next(&mut cursor, fault_of) {
+            self.finish(now, ended);
         }
     }
 }
@@ -516,7 +496,7 @@ impl<S> NodeMachine<S> {
             _ => self.close_finished(),
         }
 
-        self.update_evidence(now, batch, replies.take_checked());
+        self.update_evidence(now, batch, replies.take_confirmation());
 
         // These replies may have made room for pending releases that did not fit before.
         if self.releases.lacks_room() && self.unanswered() < ROOM_FOR_ACQUIRES {
@@ -529,25 +509,25 @@ impl<S> NodeMachine<S> {
         !self.is_unmanaged && self.connections.is_current(generation)
     }
 
-    /// Ends the try of each request of a batch, or holds its reply until there is evidence.
+    /// Ends the try of each request of a batch, or defers its reply until there is evidence.
     #[inline]
     fn finish_batch(&mut self, now: Instant, batch: BatchId, replies: &mut BatchReplies<S>) {
         let shows_health = self.is_managed_current(batch.generation);
 
         while let Some(connection) = self.connections.get_mut(batch.generation)
-            && let Some(answer) = connection.next_answer(replies, self.waiting.entries())
+            && let Some(ended) = connection.next_ended_try(replies, self.waiting.entries())
         {
-            if shows_health && let Ok(reply) = answer.reply() {
-                self.backoff.on_reply(&answer.entry().request, reply);
+            if shows_health && let Ok(reply) = ended.reply() {
+                self.backoff.on_reply(&ended.entry().request, reply);
                 self.on_server_reply(now, reply);
             }
 
             if let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref_mut()
-                && evidence.must_hold(now, failover.view(), batch, &answer)
+                && evidence.must_defer(now, failover.view(), batch, &ended)
             {
-                evidence.hold(now, batch, answer);
+                evidence.defer(now, batch, ended);
             } else {
-                self.finish(now, answer);
+                self.finish(now, ended);
             }
         }
     }
@@ -585,39 +565,39 @@ impl<S> NodeMachine<S> {
         let Some(connection) = self.connections.get_mut(batch.generation) else {
             return;
         };
-        for answer in connection.abort(batch.number, &Cause::new(CauseKind::Timeout)) {
-            self.finish(now, answer);
+        for ended in connection.abort(batch.number, &Cause::new(CauseKind::Timeout)) {
+            self.finish(now, ended);
         }
     }
 
     /// Ends one try of a request. The request goes to another primary, or to the next connection,
     /// or its caller gets the result.
     #[inline]
-    fn finish(&mut self, now: Instant, mut answer: Answer<S>) {
+    fn finish(&mut self, now: Instant, mut ended: EndedTry<S>) {
         if let Some(shard) = &mut self.shard
-            && let Some(route) = shard.on_answer(now, &answer)
+            && let Some(route) = shard.on_try_ended(now, &ended)
         {
-            shard.add_leaving(answer, route, &mut self.out);
+            shard.add_rerouted(ended, route, &mut self.out);
             return;
         }
 
         // Another try needs a next connection. A node that is down or stopped lets no request wait
         // for one, and a user's connection is never replaced.
-        if answer.may_retry_after_disconnect() && self.phase.may_wait() && !self.is_unmanaged {
-            let entry = answer.retry_elsewhere();
+        if ended.may_retry_after_disconnect() && self.phase.may_wait() && !self.is_unmanaged {
+            let entry = ended.retry_elsewhere();
             self.out.wake_at(entry.request.deadline);
             self.waiting.insert(entry);
             return;
         }
 
         // If a release may have left its key, a copy of it goes on, unless the node has stopped.
-        let next = self.releases.on_answer(now, &answer);
+        let next = self.releases.on_try_ended(now, &ended);
         if let AfterTry::Repeat(last_try) = next
             && !self.phase.is_stopped()
         {
-            self.repeat_release(now, answer.copy(now), last_try);
+            self.repeat_release(now, ended.copy(now), last_try);
         }
-        self.out.deliver(answer);
+        self.out.deliver(ended);
     }
 
     fn repeat_release(&mut self, now: Instant, entry: Entry<S>, last_try: LastTry) {
@@ -651,10 +631,10 @@ impl<S> NodeMachine<S> {
         }
 
         self.report_missing_reply(now);
-        self.review_held(now);
+        self.review_deferred(now);
         self.expire_written(now);
         self.expire_waiting(now);
-        self.expire_test(now);
+        self.expire_idle_test(now);
         self.expire_dial(now);
         self.close_finished();
 
@@ -721,7 +701,7 @@ impl<S> NodeMachine<S> {
 
         if is_replaceable && is_late {
             self.releases.on_stalled();
-            self.disconnect(now, Reason::Stalled);
+            self.disconnect(now, LeaveReason::Stalled);
         }
     }
 
@@ -760,7 +740,7 @@ impl<S> NodeMachine<S> {
     }
 
     /// Takes the node down if the test of its idle connection has failed.
-    fn expire_test(&mut self, now: Instant) {
+    fn expire_idle_test(&mut self, now: Instant) {
         if let Some(cause) = self.phase.idle_test().and_then(|test| test.failure(now)) {
             self.go_down(now, cause, Duration::ZERO);
         }
@@ -789,7 +769,7 @@ impl<S> NodeMachine<S> {
             Phase::Connecting if self.dialer.is_running() => {
                 self.dialer.progress().explain(Problem::StillConnecting)
             }
-            Phase::Connecting | Phase::Testing(_) => Cause::described(
+            Phase::Connecting | Phase::TestingIdle(_) => Cause::described(
                 CauseKind::Timeout,
                 "waiting for the reply to an earlier command",
             ),
@@ -895,7 +875,7 @@ impl<S> NodeMachine<S> {
             Phase::Up if was_old => self.out.push(Output::NotReplaced(cause)),
             Phase::Up => {}
             // The idle connection may still reply.
-            Phase::Testing(test) if now < test.ends_at() => {
+            Phase::TestingIdle(test) if now < test.ends_at() => {
                 test.on_dial_failed(cause);
                 self.out.wake_at(test.ends_at());
             }
@@ -995,7 +975,7 @@ impl<S> NodeMachine<S> {
         };
         self.host.on_opened(resolved, late);
 
-        self.leave(now, Reason::Replaced);
+        self.leave(now, LeaveReason::Replaced);
         let generation = self.connections.open(self.backoff.mode());
         self.close_finished();
 
@@ -1038,19 +1018,19 @@ impl<S> NodeMachine<S> {
 
     /// Returns whether the current connection has been idle for so long that it may be dead.
     #[inline]
-    fn needs_test(&self, now: Instant) -> bool {
-        self.age.needs_test(now)
+    fn needs_idle_test(&self, now: Instant) -> bool {
+        self.age.needs_idle_test(now)
             && self.waiting.is_empty()
             && self.connections.current().is_some_and(Pipeline::is_idle)
     }
 
     /// Begins the test of the current connection, and plans a dial in case it does not reply.
-    fn begin_test(&mut self, now: Instant, request: &Request) {
+    fn begin_idle_test(&mut self, now: Instant, request: &Request) {
         let Some(connection) = self.connections.current_mut() else {
             return;
         };
         connection.mark_untested();
-        self.phase = Phase::Testing(IdleTest::new(now));
+        self.phase = Phase::TestingIdle(IdleTest::new(now));
 
         let delay = IdleTest::dial_delay(now, request).max(self.dial_delay.at(now));
         self.ensure_dial(now, delay);
@@ -1068,7 +1048,7 @@ impl<S> NodeMachine<S> {
         let Some(mut connection) = self.connections.take_retired(generation) else {
             return;
         };
-        self.leave(now, Reason::Replaced);
+        self.leave(now, LeaveReason::Replaced);
 
         connection.mark_alive();
         self.host.on_restored();
@@ -1092,7 +1072,7 @@ impl<S> NodeMachine<S> {
         let was_stalled = self.connections.stalled() == Some(generation);
         let Some(retired) = self.connections.take_retired(generation) else {
             // It is not retired, so it is the current connection.
-            self.disconnect(now, Reason::Broken(cause));
+            self.disconnect(now, LeaveReason::Broken(cause));
             return;
         };
         self.close_connection(now, retired, &cause);
@@ -1105,7 +1085,7 @@ impl<S> NodeMachine<S> {
 
     /// Leaves the current connection, which has broken or stalled. Requests wait for the next one.
     /// But if it has never replied, and follows another failure, the node is down.
-    fn disconnect(&mut self, now: Instant, reason: Reason) {
+    fn disconnect(&mut self, now: Instant, reason: LeaveReason) {
         // A connection under test is not counted: it may have been dropped only for being idle.
         let has_never_replied = self.phase.is_up() && self.connections.replied_at().is_none();
         self.phase = Phase::Connecting;
@@ -1126,10 +1106,10 @@ impl<S> NodeMachine<S> {
         }
 
         match reason {
-            Reason::Broken(cause) if has_never_replied => self.report_down(now, cause),
+            LeaveReason::Broken(cause) if has_never_replied => self.report_down(now, cause),
             // A server or a proxy may close a connection that has worked, without any outage.
-            Reason::Broken(_) => {}
-            Reason::Stalled | Reason::Replaced => {
+            LeaveReason::Broken(_) => {}
+            LeaveReason::Stalled | LeaveReason::Replaced => {
                 self.report_down(now, Cause::new(CauseKind::Timeout));
             }
         }
@@ -1142,7 +1122,7 @@ impl<S> NodeMachine<S> {
     /// after a random pause of at least `min_pause`.
     fn go_down(&mut self, now: Instant, cause: Cause, min_pause: Duration) {
         self.phase = Phase::Down(cause.clone());
-        self.leave(now, Reason::Replaced);
+        self.leave(now, LeaveReason::Replaced);
         self.fail_waiting(now, &cause, |_| true);
         self.health.report_failure(now, cause, &mut self.out);
 
@@ -1168,14 +1148,14 @@ impl<S> NodeMachine<S> {
     }
 
     /// Closes the current connection if it is broken, and otherwise retires it.
-    fn leave(&mut self, now: Instant, reason: Reason) {
+    fn leave(&mut self, now: Instant, reason: LeaveReason) {
         let Some(mut connection) = self.connections.take_current(&reason) else {
             return;
         };
         self.out
             .push(Output::Left(connection.generation(), reason.clone()));
 
-        if let Reason::Broken(cause) = &reason {
+        if let LeaveReason::Broken(cause) = &reason {
             self.close_connection(now, connection, cause);
             return;
         }
@@ -1202,16 +1182,17 @@ impl<S> NodeMachine<S> {
         for connection in self.connections.take_all_retired() {
             self.close_connection(now, connection, cause);
         }
-        self.leave(now, Reason::Broken(cause.clone()));
+        self.leave(now, LeaveReason::Broken(cause.clone()));
     }
 
-    /// Closes the retired connections that are not needed for a reply or a check, and cannot be
-    /// used again.
+    /// Closes the retired connections that are not needed for a reply or a confirmation query, and
+    /// cannot be used again.
     fn close_finished(&mut self) {
         let sentinels = self.sentinels.as_deref();
         let is_needed = |generation| {
-            let may_need_check = sentinels.is_some_and(|it| it.evidence.holds_from(generation));
-            may_need_check || self.host.keeps(generation)
+            let may_need_confirmation =
+                sentinels.is_some_and(|it| it.evidence.has_reply_from(generation));
+            may_need_confirmation || self.host.keeps(generation)
         };
         self.connections.close_finished(is_needed, &mut self.out);
     }
@@ -1219,8 +1200,8 @@ impl<S> NodeMachine<S> {
     /// Closes a connection. Its requests in flight have an unknown result.
     fn close_connection(&mut self, now: Instant, connection: Pipeline<S>, cause: &Cause) {
         self.out.push(Output::Close(connection.generation()));
-        for answer in connection.close(cause) {
-            self.finish(now, answer);
+        for ended in connection.close(cause) {
+            self.finish(now, ended);
         }
     }
 }
@@ -1230,53 +1211,53 @@ impl<S> NodeMachine<S> {
     /// Takes out the requests for other primaries: those that were redirected, and those that wait
     /// here although `has_moved` is true for them. With `ends_pauses`, also those that pause after
     /// an error such as `TRYAGAIN`.
-    pub(crate) fn take_leaving(
+    pub(crate) fn take_rerouted(
         &mut self,
         ends_pauses: bool,
         has_moved: impl Fn(&Request) -> bool,
-    ) -> Vec<Leaving<S>> {
+    ) -> Vec<Rerouted<S>> {
         let Some(shard) = &mut self.shard else {
             return Vec::new();
         };
-        let mut leaving = shard.take_leaving(ends_pauses);
+        let mut rerouted = shard.take_rerouted(ends_pauses);
 
-        let must_leave = |entry: &Entry<S>| {
+        let must_move = |entry: &Entry<S>| {
             // A probe, and a request that follows an `ASK`, are meant for this very server.
             let is_probe = !entry.is_wanted();
             !is_probe && !entry.asking && has_moved(&entry.request)
         };
-        let releases = self.releases.take_moved(&self.phase, must_leave);
-        let waiting = self.waiting.take_if(must_leave);
+        let releases = self.releases.take_moved(&self.phase, must_move);
+        let waiting = self.waiting.take_if(must_move);
 
         for entry in releases.into_iter().chain(waiting) {
-            leaving.push(Leaving {
+            rerouted.push(Rerouted {
                 entry,
                 redirect: None,
             });
         }
-        leaving
+        rerouted
     }
 
     /// Fails the requests that are on their way to another primary.
-    pub(crate) fn fail_leaving(&mut self, cause: &Cause) {
+    pub(crate) fn fail_rerouted(&mut self, cause: &Cause) {
         if let Some(shard) = &mut self.shard {
             shard.give_up_all(cause, &mut self.out);
         }
     }
 
-    fn leaving(&self) -> impl Iterator<Item = &Entry<S>> {
+    fn rerouted(&self) -> impl Iterator<Item = &Entry<S>> {
         self.shard.iter().flat_map(|shard| shard.entries())
     }
 
     /// Notes that the release of a token is on its way to any primary. If the acquire paused or
     /// moved after that, it would lock the resource for a caller that has given up.
     pub(crate) fn on_release_sent(&mut self, token: Token) {
-        let leaving = self.shard.iter_mut().flat_map(|shard| shard.entries_mut());
+        let rerouted = self.shard.iter_mut().flat_map(|shard| shard.entries_mut());
         let written = self.connections.iter_mut().flat_map(Pipeline::entries_mut);
 
-        for entry in leaving.chain(written).chain(self.waiting.entries_mut()) {
+        for entry in rerouted.chain(written).chain(self.waiting.entries_mut()) {
             if entry.request.token_of(Role::Acquire) == Some(token) {
-                entry.overtaken = true;
+                entry.is_behind_release = true;
             }
         }
     }
@@ -1289,7 +1270,7 @@ impl<S> NodeMachine<S> {
         }
 
         // Behind its own release, an acquire would leave a key without a holder.
-        if entry.overtaken && entry.request.role == Role::Acquire {
+        if entry.is_behind_release && entry.request.role == Role::Acquire {
             self.out.give_up(entry, Cause::new(CauseKind::Timeout));
             return;
         }
@@ -1319,30 +1300,30 @@ impl<S> NodeMachine<S> {
         };
         match self.admit(now, &mut entry, options) {
             Ok(()) => self.waiting.insert(entry),
-            Err(cause) => self.finish(now, entry.answer(Err(Fault::NotExecuted(cause)))),
+            Err(cause) => self.finish(now, entry.end_try(Err(Fault::NotExecuted(cause)))),
         }
     }
 
     /// Returns the state of this primary for the cluster's monitor. `is_replaced` says that it has
     /// lost all its slots. Its last releases then become pending, and if it stays silent, its
     /// connections are closed.
-    pub(crate) fn check_shard(&mut self, now: Instant, is_replaced: bool) -> ShardHealth {
+    pub(crate) fn on_tick(&mut self, now: Instant, is_replaced: bool) -> ShardHealth {
         let is_waiting = self.lacks_connection() || self.unanswered() > 0;
         let Some(shard) = &mut self.shard else {
             return ShardHealth::default();
         };
-        let check = shard.check(now, is_waiting, is_replaced, &mut self.out);
+        let outcome = shard.on_tick(now, is_waiting, is_replaced, &mut self.out);
 
         // The promoted replica may lack the last releases.
         if is_replaced {
             self.releases.repeat_recent(now);
         }
-        if check.is_gone {
+        if outcome.is_gone {
             self.leave_replaced_primary(now);
         }
 
         ShardHealth {
-            doubts_map: check.doubts_map,
+            doubts_map: outcome.doubts_map,
             is_waiting,
             // The caller fills this in, from `watch_releases`.
             is_watching: false,
@@ -1425,7 +1406,7 @@ impl<S> NodeMachine<S> {
         if change != ViewChange::None && !self.is_closed() {
             self.on_verdict(now, &view.verdict, change);
         }
-        self.deliver_held(now);
+        self.deliver_deferred(now);
     }
 
     /// Acts on a new verdict: leaves a primary that is replaced, and dials the one that is named.
@@ -1461,7 +1442,7 @@ impl<S> NodeMachine<S> {
         self.dialer.cancel(&mut self.out);
 
         let cause = failover_cause(CauseKind::Disconnected);
-        self.fail_held(now, &cause);
+        self.fail_deferred(now, &cause);
         self.close_all(now, &cause);
         self.report_down(now, failover_cause(CauseKind::Unreachable));
 
@@ -1479,31 +1460,31 @@ impl<S> NodeMachine<S> {
         };
 
         let primary = self.health.tracker().state(now);
-        let checking_since = self
+        let confirming_since = self
             .connections
             .current()
-            .and_then(Pipeline::checking_since);
+            .and_then(Pipeline::confirming_since);
         failover.had_failover(now, span, &primary)
-            || evidence.was_missing(now, span, checking_since)
+            || evidence.was_missing(now, span, confirming_since)
     }
 }
 
-/// Replies that are held until there is evidence.
+/// Replies that are deferred until there is evidence.
 impl<S> NodeMachine<S> {
     /// Returns whether replies need the confirmation of replicas at present.
     #[inline]
     pub(crate) fn asks_replicas(&self) -> bool {
         self.connections
             .current()
-            .is_some_and(Pipeline::is_checking)
+            .is_some_and(Pipeline::awaits_confirmation)
     }
 
     fn evidence(&self) -> Option<&Evidence<S>> {
         Some(&self.sentinels.as_ref()?.evidence)
     }
 
-    /// Returns the requests whose replies are held.
-    pub(super) fn held(&self) -> impl Iterator<Item = &Entry<S>> {
+    /// Returns the requests whose replies are deferred.
+    pub(super) fn deferred(&self) -> impl Iterator<Item = &Entry<S>> {
         self.evidence().into_iter().flat_map(Evidence::entries)
     }
 
@@ -1515,23 +1496,28 @@ impl<S> NodeMachine<S> {
         {
             let reply_at = now.saturating_add(sentinels.failover.view().reply_time);
             self.ask_sentinels(now, reply_at);
-            self.plan_checks(now, CheckScope::All);
+            self.plan_confirmations(now, ConfirmationScope::All);
         }
     }
 
-    /// Takes the result of a batch's check, if it had one. Then delivers the held replies that
-    /// count, and asks for evidence for the others.
+    /// Takes the result of a batch's confirmation query, if it had one. Then delivers the deferred
+    /// replies that count, and asks for evidence for the others.
     #[inline]
-    fn update_evidence(&mut self, now: Instant, batch: BatchId, checked: Option<Checked>) {
+    fn update_evidence(
+        &mut self,
+        now: Instant,
+        batch: BatchId,
+        confirmation: Option<ReplicaConfirmation>,
+    ) {
         let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref_mut() else {
             return;
         };
-        if checked.is_none() && evidence.is_empty() {
+        if confirmation.is_none() && evidence.is_empty() {
             return;
         }
 
-        if let Some(checked) = checked {
-            let findings = evidence.on_checked(now, failover.view(), batch, checked);
+        if let Some(confirmation) = confirmation {
+            let findings = evidence.on_confirmation(now, failover.view(), batch, confirmation);
             for name in findings.seen_again {
                 self.out.push(Output::ReplicaOnline(name));
             }
@@ -1543,11 +1529,12 @@ impl<S> NodeMachine<S> {
         }
 
         self.ask_sentinels(now, now);
-        self.deliver_held(now);
+        self.deliver_deferred(now);
     }
 
-    /// Passes on the held replies that have their evidence, and plans checks for the others.
-    fn deliver_held(&mut self, now: Instant) {
+    /// Passes on the deferred replies that have their evidence, and plans confirmation queries for
+    /// the others.
+    fn deliver_deferred(&mut self, now: Instant) {
         let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref_mut() else {
             return;
         };
@@ -1556,17 +1543,17 @@ impl<S> NodeMachine<S> {
         if let Some(review_at) = evidence.next_review() {
             self.out.wake_at(review_at);
         }
-        for held in counted {
-            self.finish(now, held.into_answer());
+        for deferred in counted {
+            self.finish(now, deferred.into_ended_try());
         }
 
-        self.plan_checks(now, CheckScope::Unchecked);
+        self.plan_confirmations(now, ConfirmationScope::NotAsked);
         self.close_finished();
     }
 
-    /// If a review of the held replies is due, fails those whose time is nearly over, and asks
+    /// If a review of the deferred replies is due, fails those whose time is nearly over, and asks
     /// again for evidence for the others.
-    fn review_held(&mut self, now: Instant) {
+    fn review_deferred(&mut self, now: Instant) {
         let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref_mut() else {
             return;
         };
@@ -1579,16 +1566,16 @@ impl<S> NodeMachine<S> {
             if let Some(copy) = expired.repetition {
                 self.repeat_release(now, copy, LastTry::Replied);
             }
-            self.finish(now, expired.answer);
+            self.finish(now, expired.ended);
         }
 
         if review.is_sentinel_late {
             self.ask_sentinels(now, now);
         }
-        self.plan_checks(now, CheckScope::All);
+        self.plan_confirmations(now, ConfirmationScope::All);
 
         // This also plans the next review.
-        self.deliver_held(now);
+        self.deliver_deferred(now);
     }
 
     /// Asks for reports that cover a reply which was read at `reply_at`, or is expected then.
@@ -1603,46 +1590,48 @@ impl<S> NodeMachine<S> {
         }
     }
 
-    /// Puts a check behind the requests of each connection that needs one.
-    fn plan_checks(&mut self, now: Instant, scope: CheckScope) {
+    /// Puts a confirmation query behind the requests of each connection that needs one.
+    fn plan_confirmations(&mut self, now: Instant, scope: ConfirmationScope) {
         let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref() else {
             return;
         };
 
         let last_generation = self.connections.last_generation();
         for connection in self.connections.iter_mut() {
-            // Only the connection in use takes waiting requests into the batch with the check.
+            // Only the connection in use takes waiting requests into the batch with the
+            // confirmation query.
             let is_in_use = connection.generation() == last_generation;
             let count = if is_in_use { MAX_BATCH } else { 0 };
             let waiting = self.waiting.entries().iter().take(count);
 
-            let check = evidence.next_check(now, failover.view(), scope, connection, waiting);
-            if let Some(check) = check {
-                connection.plan_check(check);
+            let query =
+                evidence.next_confirmation(now, failover.view(), scope, connection, waiting);
+            if let Some(query) = query {
+                connection.plan_confirmation(query);
             }
         }
     }
 
-    /// Drops a held reply, and returns the sink of its request.
-    fn cancel_held(&mut self, id: RequestId) -> Option<S> {
-        let held = self.sentinels.as_mut()?.evidence.remove(id)?;
-        let read_at = held.read_at();
-        let answer = held.into_answer();
+    /// Drops a deferred reply, and returns the sink of its request.
+    fn cancel_deferred(&mut self, id: RequestId) -> Option<S> {
+        let deferred = self.sentinels.as_mut()?.evidence.remove(id)?;
+        let read_at = deferred.read_at();
+        let ended = deferred.into_ended_try();
 
         // If it is that of a release, a failover may still undo the release.
-        self.releases.remember(read_at, &answer);
-        answer.into_sink()
+        self.releases.remember(read_at, &ended);
+        ended.into_sink()
     }
 
-    /// Ends the requests whose replies are held, as if these had been lost.
-    fn fail_held(&mut self, now: Instant, cause: &Cause) {
+    /// Ends the requests whose replies are deferred, as if these had been lost.
+    fn fail_deferred(&mut self, now: Instant, cause: &Cause) {
         let Some(sentinels) = &mut self.sentinels else {
             return;
         };
 
-        for held in sentinels.evidence.take_all() {
+        for deferred in sentinels.evidence.take_all() {
             let fault = Fault::Unknown(cause.clone());
-            self.finish(now, held.into_answer().replace(fault));
+            self.finish(now, deferred.into_ended_try().replace(fault));
         }
     }
 }

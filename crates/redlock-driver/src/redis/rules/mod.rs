@@ -33,10 +33,10 @@ mod shard;
 pub(super) use self::connections::set::MAX_RETIRED;
 pub(super) use self::machine::NodeMachine;
 pub(super) use self::options::{MachineOptions, ServerKind};
-pub(super) use self::outbox::{Output, Reason};
+pub(super) use self::outbox::{LeaveReason, Output};
 pub(super) use self::requests::admission::UNMANAGED_TIMEOUT;
-pub(super) use self::requests::redirects::{CHECK_INTERVAL, MAX_REDIRECTS};
-pub(super) use self::shard::{Leaving, ShardHealth};
+pub(super) use self::requests::redirects::{MAX_REDIRECTS, TICK_INTERVAL};
+pub(super) use self::shard::{Rerouted, ShardHealth};
 
 #[cfg(test)]
 mod testing;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Instant, Problem};
 
-use super::pipeline::{Answer, Delivery, Entry};
+use super::pipeline::{Delivery, EndedTry, Entry};
 use crate::request::HealthEvent;
 
 /// The outputs and replies that are not taken yet, and the next timeout.
@@ -33,7 +33,7 @@ pub(crate) enum Output {
     /// Drop the connection of this generation, and its calls.
     Close(u64),
     /// The connection of this generation is not in use any more.
-    Left(u64, Reason),
+    Left(u64, LeaveReason),
     /// The connections are closed, because the host name has left their server.
     Moved,
     /// A connection stays in use beyond its lifetime, because the dial has failed.
@@ -59,7 +59,7 @@ pub(crate) enum Output {
 
 /// Why a connection is left.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Reason {
+pub(crate) enum LeaveReason {
     /// A request had no reply in time.
     Stalled,
     Broken(Cause),
@@ -67,7 +67,7 @@ pub(crate) enum Reason {
     Replaced,
 }
 
-impl Reason {
+impl LeaveReason {
     /// Returns the cause of the outage if this has ended several connections without any reply.
     pub(crate) fn to_outage(&self) -> Cause {
         match self {
@@ -116,15 +116,15 @@ impl<S> Outbox<S> {
 
     /// Queues the final result of a request, if a caller waits for it.
     #[inline]
-    pub(crate) fn deliver(&mut self, answer: Answer<S>) {
-        if let Some(delivery) = answer.finish() {
+    pub(crate) fn deliver(&mut self, ended: EndedTry<S>) {
+        if let Some(delivery) = ended.finish() {
             self.replies.push_back(delivery);
         }
     }
 
     /// Ends a request that is on no connection, without another try.
     pub(crate) fn give_up(&mut self, entry: Entry<S>, cause: Cause) {
-        self.deliver(entry.answer(Err(Fault::NotExecuted(cause))));
+        self.deliver(entry.end_try(Err(Fault::NotExecuted(cause))));
     }
 
     /// Moves the replies for callers to the end of `replies`.

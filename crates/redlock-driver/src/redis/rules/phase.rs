@@ -4,7 +4,7 @@ use redlock_core::Cause;
 
 use super::connections::idle::IdleTest;
 
-/// The phase of a node. It has a current connection in `Testing` and `Up`, and in no other.
+/// The phase of a node. It has a current connection in `TestingIdle` and `Up`, and in no other.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Phase {
     /// No request has come yet, or the runtime has stopped.
@@ -12,7 +12,7 @@ pub(crate) enum Phase {
     /// Requests wait for a dial, or for a reply on the connection that has stalled.
     Connecting,
     /// The connection was idle. It is used again if it replies before another one is open.
-    Testing(IdleTest),
+    TestingIdle(IdleTest),
     Up,
     /// Requests fail at once with this cause.
     Down(Cause),
@@ -39,7 +39,7 @@ impl Phase {
     pub(crate) const fn may_write(&self) -> bool {
         match self {
             Self::Up => true,
-            Self::Testing(test) => !test.has_probe(),
+            Self::TestingIdle(test) => !test.has_probe(),
             _ => false,
         }
     }
@@ -51,12 +51,15 @@ impl Phase {
 
     /// Returns whether a dial that is late makes requests fail.
     pub(crate) const fn depends_on_dial(&self) -> bool {
-        matches!(self, Self::Connecting | Self::Testing(_) | Self::Down(_))
+        matches!(
+            self,
+            Self::Connecting | Self::TestingIdle(_) | Self::Down(_)
+        )
     }
 
     pub(crate) const fn idle_test(&self) -> Option<&IdleTest> {
         match self {
-            Self::Testing(test) => Some(test),
+            Self::TestingIdle(test) => Some(test),
             _ => None,
         }
     }

@@ -1,8 +1,9 @@
-//! Keeps the requests that leave one primary of a cluster, and notices when that primary is gone.
+//! Keeps the requests that one primary of a cluster passes on, and notices when that primary is
+//! gone.
 //!
 //! A request moves as its [`Entry`], so it keeps its caller, its id, and what its earlier tries may
 //! have done. The *map* says which primary has which slots. A primary that is not in it any more is
-//! *replaced*. The task that monitors the cluster *checks* each shard at a fixed interval.
+//! *replaced*. Silence is measured at each tick of the cluster's monitor.
 
 use std::mem;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use redlock_core::{Cause, Instant, Reply, ServerError};
 
 use super::outbox::{Outbox, Output};
-use super::pipeline::{Answer, Entry};
+use super::pipeline::{EndedTry, Entry};
 use super::requests::recent_releases::RecentRelease;
 use super::requests::redirects::{Reroute, reroute};
 use crate::redis::cluster::Redirect;
@@ -18,15 +19,15 @@ use crate::request::{Request, RequestId, Role};
 
 /// What the machine of a primary in a cluster knows beyond that of another server.
 ///
-/// - A request leaves only after a reply which says that this primary has not executed it.
+/// - A request is rerouted only after a reply which says that this primary has not executed it.
 /// - A replaced primary is gone only after [`MAX_SILENCE`] and [`MAX_SILENT_READS`], both counted
 ///   from its last reply or its replacement, whichever is later.
 pub(crate) struct ShardState<S> {
-    leaving: Vec<Leaving<S>>,
+    rerouted: Vec<Rerouted<S>>,
     silence: Option<ShardSilence>,
-    /// The primary was replaced at the last check.
+    /// The primary was replaced at the last tick.
     was_replaced: bool,
-    /// A reply since the last check has said that slots have moved or have no primary.
+    /// A reply since the last tick has said that slots have moved or have no primary.
     doubts_map: bool,
     /// When the last reply has come, or the last probe was sent.
     last_contact: Instant,
@@ -34,7 +35,7 @@ pub(crate) struct ShardState<S> {
     probe_moved_at: Option<Instant>,
 }
 
-/// The checks in a row between which no reply has come, although one was expected.
+/// The ticks in a row between which no reply has come, although one was expected.
 struct ShardSilence {
     since: Instant,
     /// How often the task of the node was asked to read, while the primary was replaced.
@@ -42,22 +43,22 @@ struct ShardSilence {
 }
 
 /// A request for another primary.
-pub(crate) struct Leaving<S> {
+pub(crate) struct Rerouted<S> {
     pub(crate) entry: Entry<S>,
     /// Without a redirect, the request goes to the primary of its slot.
     pub(crate) redirect: Option<Redirect>,
 }
 
-/// What a check has found out about the primary.
+/// What a tick has found out about the primary.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ShardCheck {
+pub(crate) struct TickOutcome {
     /// The map may be outdated.
     pub(crate) doubts_map: bool,
     /// It is replaced and does not reply.
     pub(crate) is_gone: bool,
 }
 
-/// What the task that monitors the cluster learns from a check.
+/// What the task that monitors the cluster learns from a tick.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ShardHealth {
     /// The map of slots may be outdated.
@@ -69,11 +70,11 @@ pub(crate) struct ShardHealth {
     pub(crate) is_watching: bool,
 }
 
-/// Requests that leave.
+/// Requests for other primaries.
 impl<S> ShardState<S> {
     pub(crate) const fn new() -> Self {
         Self {
-            leaving: Vec::new(),
+            rerouted: Vec::new(),
             silence: None,
             was_replaced: false,
             doubts_map: false,
@@ -83,16 +84,16 @@ impl<S> ShardState<S> {
     }
 
     /// Takes the result of a try. Returns where the request goes, if its reply asks for another.
-    pub(crate) fn on_answer(&mut self, now: Instant, answer: &Answer<S>) -> Option<Reroute> {
-        let reply = answer.reply().as_ref().ok()?;
+    pub(crate) fn on_try_ended(&mut self, now: Instant, ended: &EndedTry<S>) -> Option<Reroute> {
+        let reply = ended.reply().as_ref().ok()?;
         self.silence = None;
         self.last_contact = now;
 
         let Reply::Error(error) = reply else {
             return None;
         };
-        self.on_error(now, answer.entry(), error);
-        reroute(now, answer.entry(), error)
+        self.on_error(now, ended.entry(), error);
+        reroute(now, ended.entry(), error)
     }
 
     fn on_error(&mut self, now: Instant, entry: &Entry<S>, error: &ServerError) {
@@ -107,8 +108,8 @@ impl<S> ShardState<S> {
     }
 
     /// Keeps a request until the router takes it to another primary.
-    pub(crate) fn add_leaving(&mut self, answer: Answer<S>, route: Reroute, out: &mut Outbox<S>) {
-        let mut entry = answer.retry_elsewhere();
+    pub(crate) fn add_rerouted(&mut self, ended: EndedTry<S>, route: Reroute, out: &mut Outbox<S>) {
+        let mut entry = ended.retry_elsewhere();
         // The connection has replied, so it does not matter any more that it was idle before.
         entry.written_untested = false;
 
@@ -124,20 +125,20 @@ impl<S> ShardState<S> {
             }
         };
 
-        self.leaving.push(Leaving { entry, redirect });
+        self.rerouted.push(Rerouted { entry, redirect });
         out.push_unless_repeated(Output::Redirected);
     }
 
     /// Takes out the requests that follow a redirect. With `ends_pauses`, also those that pause.
-    pub(crate) fn take_leaving(&mut self, ends_pauses: bool) -> Vec<Leaving<S>> {
-        self.leaving
+    pub(crate) fn take_rerouted(&mut self, ends_pauses: bool) -> Vec<Rerouted<S>> {
+        self.rerouted
             .extract_if(.., |it| ends_pauses || it.redirect.is_some())
             .collect()
     }
 
     pub(crate) fn give_up_all(&mut self, cause: &Cause, out: &mut Outbox<S>) {
-        for leaving in mem::take(&mut self.leaving) {
-            out.give_up(leaving.entry, cause.clone());
+        for rerouted in mem::take(&mut self.rerouted) {
+            out.give_up(rerouted.entry, cause.clone());
         }
     }
 
@@ -149,11 +150,11 @@ impl<S> ShardState<S> {
     }
 
     pub(crate) fn entries(&self) -> impl ExactSizeIterator<Item = &Entry<S>> {
-        self.leaving.iter().map(|leaving| &leaving.entry)
+        self.rerouted.iter().map(|rerouted| &rerouted.entry)
     }
 
     pub(crate) fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry<S>> {
-        self.leaving.iter_mut().map(|leaving| &mut leaving.entry)
+        self.rerouted.iter_mut().map(|rerouted| &mut rerouted.entry)
     }
 }
 
@@ -161,13 +162,13 @@ impl<S> ShardState<S> {
 impl<S> ShardState<S> {
     /// Measures for how long the primary has been silent, and returns what follows from that.
     /// `is_waiting` says that the node lacks a connection or a reply.
-    pub(crate) fn check(
+    pub(crate) fn on_tick(
         &mut self,
         now: Instant,
         is_waiting: bool,
         is_replaced: bool,
         out: &mut Outbox<S>,
-    ) -> ShardCheck {
+    ) -> TickOutcome {
         // `CLUSTER FAILOVER` pauses a primary until it hears of its successor, which other members
         // may do first. Its redirects are then about to come, so the pause does not count.
         if is_replaced && !self.was_replaced {
@@ -175,7 +176,7 @@ impl<S> ShardState<S> {
         }
         self.was_replaced = is_replaced;
 
-        let mut check = ShardCheck {
+        let mut outcome = TickOutcome {
             doubts_map: mem::take(&mut self.doubts_map),
             is_gone: false,
         };
@@ -183,7 +184,7 @@ impl<S> ShardState<S> {
         // anyway, so that its connections get closed.
         if !is_waiting && !is_replaced {
             self.silence = None;
-            return check;
+            return outcome;
         }
 
         let silence = self.silence.get_or_insert(ShardSilence {
@@ -193,24 +194,24 @@ impl<S> ShardState<S> {
         let is_too_long = now.saturating_since(silence.since) >= MAX_SILENCE;
         // A silent primary that is still in the map may have a successor that the map lacks.
         if !is_replaced {
-            check.doubts_map |= is_too_long;
-            return check;
+            outcome.doubts_map |= is_too_long;
+            return outcome;
         }
 
         // On a busy runtime, redirects may arrive long before the task reads them. So time alone
         // does not show that the primary is gone: the task must also have read several times.
         let has_task_read = !out.contains(&Output::Read);
         if !has_task_read {
-            return check;
+            return outcome;
         }
 
         if silence.reads < MAX_SILENT_READS {
             silence.reads += 1;
             out.push(Output::Read);
         } else {
-            check.is_gone = is_too_long;
+            outcome.is_gone = is_too_long;
         }
-        check
+        outcome
     }
 
     /// Returns whether the primary is to be probed because of this release. That ends when a probe
@@ -239,7 +240,7 @@ impl<S> ShardState<S> {
 const MAX_SILENCE: Duration = Duration::from_millis(200);
 
 /// How often the task must also have read nothing before a replaced primary is gone: once for each
-/// check in [`MAX_SILENCE`].
+/// tick in [`MAX_SILENCE`].
 const MAX_SILENT_READS: u8 = 4;
 
 /// How long a server with recent releases may be idle until it is probed. A cluster takes far
@@ -256,12 +257,12 @@ mod tests {
     fn paused_request_leaves_only_when_pauses_end() {
         let mut shard = ShardState::new();
         let error = Reply::Error(ServerError::new("TRYAGAIN", ""));
-        let answer = entry(1, set(1, 1_000)).answer(Ok(error));
-        let route = shard.on_answer(at(0), &answer).unwrap();
-        shard.add_leaving(answer, route, &mut Outbox::new());
+        let ended = entry(1, set(1, 1_000)).end_try(Ok(error));
+        let route = shard.on_try_ended(at(0), &ended).unwrap();
+        shard.add_rerouted(ended, route, &mut Outbox::new());
 
-        assert_eq!(shard.take_leaving(false).len(), 0);
-        assert_eq!(shard.take_leaving(true).len(), 1);
+        assert_eq!(shard.take_rerouted(false).len(), 0);
+        assert_eq!(shard.take_rerouted(true).len(), 1);
     }
 
     #[test]
@@ -269,11 +270,14 @@ mod tests {
         let mut shard = ShardState::new();
         let out = &mut Outbox::new();
         for (now, expected) in [(0, false), (199, false), (200, true)] {
-            assert_eq!(shard.check(at(now), true, false, out).doubts_map, expected);
+            assert_eq!(
+                shard.on_tick(at(now), true, false, out).doubts_map,
+                expected
+            );
         }
 
-        shard.on_answer(at(201), &entry(1, set(1, 1)).answer(Ok(Reply::Ok)));
-        assert!(!shard.check(at(202), true, false, out).doubts_map);
+        shard.on_try_ended(at(201), &entry(1, set(1, 1)).end_try(Ok(Reply::Ok)));
+        assert!(!shard.on_tick(at(202), true, false, out).doubts_map);
     }
 
     #[test]
@@ -281,11 +285,11 @@ mod tests {
         for (interval, expected) in [(10, 1_200), (500, 3_000)] {
             let mut shard = ShardState::new();
             let out = &mut Outbox::new();
-            shard.check(at(0), true, false, out);
+            shard.on_tick(at(0), true, false, out);
 
             let gone_at = (1_000..9_000).step_by(interval).find(|now| {
                 outputs(out);
-                shard.check(at(*now), true, true, out).is_gone
+                shard.on_tick(at(*now), true, true, out).is_gone
             });
             assert_eq!(gone_at, Some(expected));
         }
@@ -303,7 +307,7 @@ mod tests {
         assert!(shard.watches(&release));
 
         let moved = Reply::Error(ServerError::new("MOVED", "1 a:1"));
-        shard.on_answer(at(4_000), &Entry::probe_for(&probe).answer(Ok(moved)));
+        shard.on_try_ended(at(4_000), &Entry::probe_for(&probe).end_try(Ok(moved)));
         assert!(!shard.watches(&release));
     }
 }

@@ -15,7 +15,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant, Reply, Token, script};
 use super::pipeline::{BatchId, CallResult, Delivery, Entry, Repeat};
 use super::requests::repeated_releases::MAX_PENDING;
 use super::testing::at;
-use super::{CHECK_INTERVAL, MAX_RETIRED, MachineOptions, NodeMachine, Output, ServerKind};
+use super::{MAX_RETIRED, MachineOptions, NodeMachine, Output, ServerKind, TICK_INTERVAL};
 use crate::redis::connect::Resolved;
 use crate::redis::sentinel::{Primary, Verdict, View};
 use crate::redis::testing::{delayed_release, delete, extend, fenced, on_two_keys, set, words};
@@ -356,7 +356,7 @@ impl World {
                 Output::Failover { .. } => self.seen.extend(["failover"]),
                 Output::AskSentinels(_) => {
                     self.seen
-                        .extend((self.machine.held().count() > 0).then_some("held reply"));
+                        .extend((self.machine.deferred().count() > 0).then_some("deferred reply"));
                 }
                 Output::Left(..)
                 | Output::Redial { .. }
@@ -508,7 +508,7 @@ fn random_inputs_keep_the_rules() {
         [
             "down",
             "failover",
-            "held reply",
+            "deferred reply",
             "joined deletes",
             "repeated release",
             "several retired connections"
@@ -594,8 +594,8 @@ fn acquire_does_not_move_to_another_primary_behind_its_release() {
     old.on_release_sent(delete(1, 10).token.unwrap());
 
     let mut new = shard();
-    for leaving in old.take_leaving(true, |_| true) {
-        new.adopt(at(0), leaving.entry);
+    for rerouted in old.take_rerouted(true, |_| true) {
+        new.adopt(at(0), rerouted.entry);
     }
 
     let waiting = new.waiting().entries().iter().map(|entry| entry.sink);
@@ -612,13 +612,13 @@ fn repeated_release_stays_at_the_target_of_an_ask_until_that_is_replaced() {
     entry.asking = true;
     machine.adopt(at(0), entry);
 
-    let mut leaves = |check: u32, is_replaced, task_runs| {
-        machine.check_shard(Instant::from_epoch(check * CHECK_INTERVAL), is_replaced);
+    let mut leaves = |tick: u32, is_replaced, task_runs| {
+        machine.on_tick(Instant::from_epoch(tick * TICK_INTERVAL), is_replaced);
         while task_runs && machine.poll_output().is_some() {}
-        !machine.take_leaving(true, |_| true).is_empty()
+        !machine.take_rerouted(true, |_| true).is_empty()
     };
-    assert!(!(0..8).any(|check| leaves(check, false, true)));
-    // Checks do not count while the task of the node does not run.
-    assert!(!(8..20).any(|check| leaves(check, true, false)));
-    assert_eq!((20..30).find(|check| leaves(*check, true, true)), Some(24));
+    assert!(!(0..8).any(|tick| leaves(tick, false, true)));
+    // Ticks do not count while the task of the node does not run.
+    assert!(!(8..20).any(|tick| leaves(tick, true, false)));
+    assert_eq!((20..30).find(|tick| leaves(*tick, true, true)), Some(24));
 }

@@ -341,6 +341,6 @@ impl Signal {
 fn concerns_all_members(last: &View, next: &View) -> bool {
     let is_other_term = next.verdict != last.verdict || next.term != last.term;
     let needs_other_evidence =
-        next.is_complete != last.is_complete || next.fallback != last.fallback;
+        next.is_complete != last.is_complete || next.replicas != last.replicas;
     is_other_term || needs_other_evidence || next.is_reconfiguring != last.is_reconfiguring
 }

@@ -27,8 +27,8 @@ use redlock_core::{Cause, CauseKind, ConfigError, Instant, Party, Problem, print
 
 use self::group::Group;
 pub(crate) use self::group::Member;
-use self::queries::checked;
-pub(crate) use self::rules::evidence::{CheckScope, Evidence, WaitPermission};
+use self::queries::value_or_cause;
+pub(crate) use self::rules::evidence::{ConfirmationScope, Evidence, WaitPermission};
 pub(crate) use self::rules::failover::{FailoverState, ViewChange};
 use self::rules::primary::SentinelMachine;
 pub(crate) use self::rules::{Primary, Verdict, View, failover_cause};
@@ -238,7 +238,7 @@ impl Sentinels {
 
         let connect = async {
             let connection = server.connect(runtime, attempt, pushes).await?;
-            match checked(connection.call(cmd("ROLE")).await, &server)? {
+            match value_or_cause(connection.call(cmd("ROLE")).await, &server)? {
                 Value::Array(role) => match role.first() {
                     Some(Value::BulkString(word)) if word == b"master" => Ok(connection),
                     _ => Err(Problem::NotPrimary.cause()),
@@ -281,7 +281,9 @@ impl Sentinels {
         if let Ok(primary) = within(runtime, Duration::ZERO, &Progress::default(), connect).await {
             // A wait for no replica returns at once.
             let reply = primary.call(cmd("WAIT").arg(0).arg(1).to_owned()).await;
-            let refusal = checked(reply, &self.0.primary).err().filter(is_refusal);
+            let refusal = value_or_cause(reply, &self.0.primary)
+                .err()
+                .filter(is_refusal);
             member.on_wait_refused(runtime.now(), refusal);
         }
 

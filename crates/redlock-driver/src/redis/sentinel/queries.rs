@@ -118,7 +118,7 @@ impl Sentinels {
 
         let refusal = subscribed
             .into_iter()
-            .find_map(|it| checked(it, &opened.server).err());
+            .find_map(|it| value_or_cause(it, &opened.server).err());
         if refusal.is_some() {
             opened.is_subscribed = false;
         }
@@ -288,7 +288,7 @@ impl<C: Connection> SentinelConnection<C> {
     /// Sends a subcommand of `SENTINEL`, and parses its reply.
     async fn query<T: FromRedisValue>(&self, words: &[&str]) -> Result<T, Cause> {
         let command = cmd("SENTINEL").arg(words).to_owned();
-        let reply = checked(self.connection.call(command).await, &self.server)?;
+        let reply = value_or_cause(self.connection.call(command).await, &self.server)?;
         redis::from_redis_value(reply).map_err(|_| Cause::new(CauseKind::UnexpectedReply))
     }
 }
@@ -326,7 +326,7 @@ fn wants_login(cause: &Cause) -> bool {
 }
 
 /// Turns an error of the connection or of the server into a cause without the password.
-pub(super) fn checked(reply: RedisResult<Value>, server: &Server) -> Result<Value, Cause> {
+pub(super) fn value_or_cause(reply: RedisResult<Value>, server: &Server) -> Result<Value, Cause> {
     reply
         .and_then(Value::extract_error)
         .map_err(|error| server.explain_reply(error))

@@ -71,7 +71,7 @@ pub(super) async fn dial<R: Connect>(
 
         // Replicas confirm by `WAIT`, which covers only the writes of its own connection.
         if replicas > 0 {
-            check_no_proxy_pool(&connection).await?;
+            refuse_proxy_pool(&connection).await?;
         }
         let uptime = if options.restart_guard.is_some() {
             Some(query_uptime(&connection).await?)
@@ -110,7 +110,7 @@ async fn named_primary<R: Connect>(
 
 /// Fails unless the server sees the connection as one client. Behind a proxy that spreads commands
 /// over connections of its own, `WAIT` would say yes without covering our writes.
-async fn check_no_proxy_pool(connection: &impl Connection) -> Result<(), Cause> {
+async fn refuse_proxy_pool(connection: &impl Connection) -> Result<(), Cause> {
     let id = || {
         connection
             .call(cmd("CLIENT").arg("ID").to_owned())
@@ -150,7 +150,7 @@ fn proxy_cause(reply: &str) -> Cause {
 
 /// Ends the watches of keys, unless their connection still works and leads to the same server as
 /// this new one.
-pub(super) async fn check_tracking<R: Connect>(shared: Arc<Shared<R>>, new: R::Connection) {
+pub(super) async fn end_watches_if_moved<R: Connect>(shared: Arc<Shared<R>>, new: R::Connection) {
     let Shared {
         runtime, tracking, ..
     } = &*shared;

@@ -6,7 +6,7 @@
 
 use redlock_core::Instant;
 
-use crate::redis::codec::{Capabilities, PackedPipeline, SyntaxFallback};
+use crate::redis::codec::{Capabilities, PackedPipeline, SyntaxNegotiation};
 use crate::redis::socket::Connection;
 use crate::request::Request;
 
@@ -29,7 +29,7 @@ impl<C: Connection> LastConnection<C> {
     pub(super) fn write(&self, now: Instant, release: &Request) {
         let release = release.to_release_at(now);
         let mut commands = PackedPipeline::default();
-        SyntaxFallback::new(&self.capabilities, &release).pack(&release, &mut commands);
+        SyntaxNegotiation::new(&self.capabilities, &release).pack(&release, &mut commands);
 
         self.connection.write_without_runtime(commands);
     }

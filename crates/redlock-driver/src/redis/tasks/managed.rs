@@ -296,7 +296,10 @@ impl<R: Connect> ManagedConnection<R> {
             state = node_task::start(&self.0, state);
             if state.task.is_none() {
                 drop(state);
-                if let Some(reply) = entry.answer(Err(Fault::NotExecuted(no_runtime()))).finish() {
+                if let Some(reply) = entry
+                    .end_try(Err(Fault::NotExecuted(no_runtime())))
+                    .finish()
+                {
                     deliver(now, reply);
                 }
                 return;

@@ -27,7 +27,7 @@ use crate::log_target;
 use crate::redis::connect::Uptime;
 use crate::redis::endpoint::Endpoint;
 use crate::redis::rules::pipeline::{BatchId, CallResult, Delivery};
-use crate::redis::rules::{NodeMachine, Output, Reason};
+use crate::redis::rules::{LeaveReason, NodeMachine, Output};
 use crate::redis::sentinel::{Member, Verdict, View};
 use crate::redis::socket::Connect;
 use crate::runtime::{fork, random_seed};
@@ -175,7 +175,7 @@ impl<R: Connect> NodeTask<R> {
     /// Returns how many callers this poll may wake.
     #[inline]
     fn wake_budget(&self, machine: &NodeMachine<Sink>) -> WakeBudget {
-        // If replicas must confirm, callers that are woken together share their next check.
+        // If replicas must confirm, callers that are woken together share their next `WAIT`.
         let is_shard = self.shared.router.is_some();
         if is_shard || machine.asks_replicas() {
             WakeBudget::ALL
@@ -322,7 +322,7 @@ impl<R: Connect> NodeTask<R> {
         shared
             .tracking
             .set_timeout(shared.lock().machine.connect_timeout());
-        let tracking = dial::check_tracking(Arc::clone(&shared), open.connection.clone());
+        let tracking = dial::end_watches_if_moved(Arc::clone(&shared), open.connection.clone());
         let uptime_watch = dial::watch_uptime(shared, generation, uptime_from);
         self.follow_up = Some(join(tracking, uptime_watch).map(drop).boxed());
         self.follow_up_generation = generation;
@@ -358,11 +358,13 @@ impl<R: Connect> NodeTask<R> {
                     }
                 }
                 Output::Close(generation) => self.close(generation),
-                // The watches of keys go on until `check_tracking` has compared their server with
-                // that of the next connection.
-                Output::Left(_, Reason::Replaced | Reason::Stalled) => {}
+                // The watches of keys go on until `end_watches_if_moved` has compared their server
+                // with that of the next connection.
+                Output::Left(_, LeaveReason::Replaced | LeaveReason::Stalled) => {}
                 // The next connection may lead to another server, so the watches end.
-                Output::Left(_, Reason::Broken(_)) | Output::Moved | Output::Failover { .. } => {
+                Output::Left(_, LeaveReason::Broken(_))
+                | Output::Moved
+                | Output::Failover { .. } => {
                     self.shared.tracking.disconnect();
                 }
                 // This only makes the task run: each poll reads before it takes any output.
@@ -448,10 +450,10 @@ fn poll_some<T>(future: &mut Option<BoxFuture<'static, T>>, cx: &mut Context<'_>
 /// Logs an output of the machine. Of a series of redials, only the first is a warning.
 fn log(node: &str, output: &Output) {
     match output {
-        Output::Left(generation, Reason::Broken(cause)) => {
+        Output::Left(generation, LeaveReason::Broken(cause)) => {
             debug!(target: log_target::CONNECTIONS, %node, generation, %cause, "connection lost");
         }
-        Output::Left(generation, Reason::Stalled) => {
+        Output::Left(generation, LeaveReason::Stalled) => {
             warn!(
                 target: log_target::CONNECTIONS, %node, generation,
                 "no reply in time: opening another connection, unless this one replies first"
@@ -463,7 +465,7 @@ fn log(node: &str, output: &Output) {
         Output::Failover { has_moved: true } => {
             warn!(target: log_target::CONNECTIONS, %node, "the sentinels name another primary");
         }
-        Output::Left(generation, Reason::Replaced) => {
+        Output::Left(generation, LeaveReason::Replaced) => {
             debug!(target: log_target::CONNECTIONS, %node, generation, "connection replaced by a new one");
         }
         Output::Redial {

@@ -134,7 +134,7 @@ impl<R: Connect> Shared<R> {
         };
         match router.upgrade() {
             Some(router) => router.reroute(primary),
-            None => self.input(|machine, _| machine.fail_leaving(&Cause::new(CauseKind::Closed))),
+            None => self.input(|machine, _| machine.fail_rerouted(&Cause::new(CauseKind::Closed))),
         }
     }
 

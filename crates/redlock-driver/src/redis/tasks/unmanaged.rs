@@ -125,7 +125,7 @@ impl<C: Connection> UnmanagedConnection<C> {
         // A timeout needs a task if it is new. So does one that is long overdue: it has lost its
         // task to a runtime that stopped.
         let needs_task = |next: &Instant| {
-            before != Some(*next) || now.saturating_since(*next) > TIMER_CHECK_INTERVAL
+            before != Some(*next) || now.saturating_since(*next) > TIMER_POLL_INTERVAL
         };
         let timeout = machine.next_timeout().filter(needs_task);
 
@@ -151,8 +151,8 @@ impl<C: Connection> UnmanagedConnection<C> {
         let _ = fork::spawn(&runtime.clone(), async move {
             // The task ends soon after another has taken its place.
             while runtime.now() < at && lock(&self.machine).next_timeout() == Some(at) {
-                let check_at = runtime.now().saturating_add(TIMER_CHECK_INTERVAL);
-                runtime.sleep_until(at.min(check_at)).await;
+                let wake_at = runtime.now().saturating_add(TIMER_POLL_INTERVAL);
+                runtime.sleep_until(at.min(wake_at)).await;
             }
             let batches: Vec<_> = self.input(|machine, now| {
                 machine.handle_timeout(now);
@@ -170,7 +170,7 @@ const CLOSED: Fault = Fault::Unknown(Cause::new(CauseKind::Closed));
 
 /// How often a task checks whether its timeout is still the next one. A timeout that is overdue for
 /// longer has no task.
-const TIMER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const TIMER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

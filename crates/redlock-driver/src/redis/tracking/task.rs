@@ -54,7 +54,7 @@ impl<R: Connect> TrackingConnection<R> {
     /// it stays open, returns when to check again.
     fn close_if_idle(&self, generation: u64) -> Option<Instant> {
         let now = self.runtime.now();
-        let mut check_at = None;
+        let mut wake_at = None;
 
         self.change(|state| {
             if !state.is_up(generation) {
@@ -65,10 +65,10 @@ impl<R: Connect> TrackingConnection<R> {
             if now >= idle_at {
                 return Some(TrackingPhase::Idle);
             }
-            check_at = Some(idle_at);
+            wake_at = Some(idle_at);
             None
         });
-        check_at
+        wake_at
     }
 
     /// Takes the result of the attempt of this generation. Returns whether its connection is used.

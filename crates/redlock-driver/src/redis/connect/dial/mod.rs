@@ -137,8 +137,8 @@ impl Path {
         while let Some(turn) = self.progress.take_turn(self.id, runtime.now(), addresses) {
             // The other attempt may end before `turn`, so this one checks again after each
             // `CONNECT_TIMEOUT`.
-            let check_at = runtime.now().saturating_add(CONNECT_TIMEOUT);
-            timeout::sleep_until(runtime, turn.min(check_at)).await;
+            let wake_at = runtime.now().saturating_add(CONNECT_TIMEOUT);
+            timeout::sleep_until(runtime, turn.min(wake_at)).await;
         }
     }
 

@@ -82,7 +82,7 @@ impl Certificates {
                 };
                 current
             }
-            Err(reason) => self.fall_back(client, &reason)?,
+            Err(reason) => self.use_previous(client, &reason)?,
         };
         Client::build_with_tls(client.get_connection_info().clone(), certificates)
             .map_err(|error| no_certificates(&reason(&error)))
@@ -90,7 +90,7 @@ impl Certificates {
 
     /// Notes a failure of the provider, and returns the last usable certificates. Of several
     /// failures in a row, only the first is logged.
-    fn fall_back(&self, client: &Client, reason: &str) -> Result<TlsCertificates, Cause> {
+    fn use_previous(&self, client: &Client, reason: &str) -> Result<TlsCertificates, Cause> {
         let mut last = lock(&self.last);
         let last_failure = last.failure.replace(reason.to_owned());
         let previous = last.usable.clone();
@@ -122,13 +122,13 @@ impl Certificates {
             .map_err(|_| "the provider has panicked")?
             .map_err(|error| reason(&error))?;
 
-        check(&certificates)?;
+        validate(&certificates)?;
         Ok(certificates)
     }
 }
 
 /// Finds what the `redis` crate would notice only when it connects.
-fn check(certificates: &TlsCertificates) -> Result<(), &'static str> {
+fn validate(certificates: &TlsCertificates) -> Result<(), &'static str> {
     let parse = |pem| {
         CertificateDer::pem_slice_iter(pem)
             .collect::<Result<Vec<_>, _>>()

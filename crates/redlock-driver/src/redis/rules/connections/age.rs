@@ -49,7 +49,7 @@ impl ConnectionAge {
 
     /// Returns whether a device on the way may have dropped the connection since its last use.
     #[inline]
-    pub(crate) fn needs_test(&self, now: Instant) -> bool {
+    pub(crate) fn needs_idle_test(&self, now: Instant) -> bool {
         now >= self.idle_at
     }
 
@@ -84,8 +84,8 @@ mod tests {
         age.on_use(at(500));
         age.on_use(at(400));
 
-        assert!(!age.needs_test(at(1_499)));
-        assert!(age.needs_test(at(1_500)));
+        assert!(!age.needs_idle_test(at(1_499)));
+        assert!(age.needs_idle_test(at(1_500)));
         assert!(!age.is_unused(at(31_499)));
         assert!(age.is_unused(at(31_500)));
     }

@@ -89,7 +89,7 @@ impl DialBackoff {
     /// Returns how a new connection groups its requests.
     pub(crate) const fn mode(&self) -> Mode {
         if self.has_failed() {
-            Mode::Trial
+            Mode::OneUntilReply
         } else {
             Mode::Batches
         }
@@ -130,10 +130,10 @@ mod tests {
     }
 
     #[test]
-    fn connections_are_on_trial_from_a_failure_to_the_next_reply() {
+    fn connections_take_one_request_from_a_failure_to_the_next_reply() {
         let mut backoff = DialBackoff::default();
         backoff.on_failure();
-        assert_eq!(backoff.mode(), Mode::Trial);
+        assert_eq!(backoff.mode(), Mode::OneUntilReply);
 
         backoff.on_reply(&write(), &Reply::Int(0));
         assert_eq!(backoff.mode(), Mode::Batches);

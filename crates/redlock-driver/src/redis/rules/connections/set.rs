@@ -16,7 +16,7 @@ use redlock_core::Instant;
 
 use super::host_name::HostTrust;
 use crate::redis::codec::Capabilities;
-use crate::redis::rules::outbox::{Outbox, Output, Reason};
+use crate::redis::rules::outbox::{LeaveReason, Outbox, Output};
 use crate::redis::rules::pipeline::{Batch, Entry, Liveness, Mode, Pipeline, PipelineOptions};
 use crate::request::{Request, RequestId, Role};
 
@@ -73,11 +73,13 @@ impl<S> ConnectionSet<S> {
     }
 
     /// Takes out the current connection. The next one begins with what it knows of the server.
-    pub(crate) fn take_current(&mut self, reason: &Reason) -> Option<Pipeline<S>> {
+    pub(crate) fn take_current(&mut self, reason: &LeaveReason) -> Option<Pipeline<S>> {
         let connection = self.current.take()?;
         self.capabilities = match reason {
-            Reason::Broken(_) => connection.capabilities().for_next_connection(),
-            Reason::Stalled | Reason::Replaced => connection.capabilities().for_replacement(),
+            LeaveReason::Broken(_) => connection.capabilities().for_next_connection(),
+            LeaveReason::Stalled | LeaveReason::Replaced => {
+                connection.capabilities().for_replacement()
+            }
         };
         Some(connection)
     }
@@ -88,13 +90,17 @@ impl<S> ConnectionSet<S> {
 
     /// Takes out the retired connection that is needed least, if there are too many. `reason` is
     /// why the last one was retired.
-    pub(crate) fn take_excess(&mut self, reason: &Reason, host: &HostTrust) -> Option<Pipeline<S>> {
+    pub(crate) fn take_excess(
+        &mut self,
+        reason: &LeaveReason,
+        host: &HostTrust,
+    ) -> Option<Pipeline<S>> {
         if self.retired.len() <= MAX_RETIRED {
             return None;
         }
 
         let mut candidates = self.retired.iter();
-        if *reason == Reason::Replaced {
+        if *reason == LeaveReason::Replaced {
             // The one that was just retired still works and is about to reply, so it is spared.
             candidates.next_back();
         }
@@ -323,8 +329,8 @@ impl<S> ConnectionSet<S> {
         out: &mut Outbox<S>,
     ) {
         for connection in self.untested_mut() {
-            for answer in connection.mark_stale(&key_expiry) {
-                out.deliver(answer);
+            for ended in connection.mark_stale(&key_expiry) {
+                out.deliver(ended);
             }
             for timeout in connection.entries().filter_map(|entry| entry.timeout) {
                 out.wake_at(timeout);
@@ -354,7 +360,7 @@ mod tests {
         let mut all = ConnectionSet::new(PipelineOptions::default());
         for request in requests {
             let generation = all.open(Mode::Batches);
-            let mut connection = all.take_current(&Reason::Stalled).unwrap();
+            let mut connection = all.take_current(&LeaveReason::Stalled).unwrap();
             connection.write(at(0), &mut [entry(generation, request)].into());
             connection.retire();
             all.add_retired(connection);
@@ -381,7 +387,7 @@ mod tests {
     #[test]
     fn excess_connection_is_one_without_acquires_unless_that_is_about_to_reply() {
         let host = HostTrust::default();
-        for (reason, expected) in [(Reason::Stalled, 5), (Reason::Replaced, 1)] {
+        for (reason, expected) in [(LeaveReason::Stalled, 5), (LeaveReason::Replaced, 1)] {
             let mut requests = vec![set(1, 1); MAX_RETIRED];
             requests.push(extend(1, 1));
             let mut all = retired_with(requests);
@@ -399,7 +405,7 @@ mod tests {
         all.revive(first);
         assert_eq!(all.last_generation(), 1);
 
-        all.take_current(&Reason::Replaced);
+        all.take_current(&LeaveReason::Replaced);
         assert_eq!(all.open(Mode::Batches), 3);
     }
 

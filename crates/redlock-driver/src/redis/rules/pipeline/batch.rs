@@ -17,7 +17,7 @@ pub(crate) enum Mode {
     Batches,
     /// One request, and batches after its reply. So few commands run late when a frozen server goes
     /// on.
-    Trial,
+    OneUntilReply,
     /// Each request by itself and at once, so that a slow shard of a cluster holds up no other.
     Singly,
     /// The connection takes no new requests, and writes its own without a limit.

@@ -1,7 +1,6 @@
 //! Splits the result of the call that has written a batch into the replies to its requests.
 //!
-//! A *check* is a `WAIT` and a `ROLE` at the end of a batch, which ask which replicas have its
-//! writes. Requests are *joined* if one script carries several of them.
+//! Requests are *joined* if one script carries several of them.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -11,7 +10,7 @@ use redis::Value;
 use redlock_core::{Cause, Fault, Instant, Reply};
 
 use super::batch::{CallResult, MAX_BATCH, UNEXPECTED};
-use super::check::Checked;
+use super::confirmation::ReplicaConfirmation;
 use super::entry::Entry;
 use super::in_flight::SentBatch;
 use super::{joined_scripts, replicas};
@@ -25,8 +24,8 @@ pub(crate) struct BatchReplies<S> {
     outcome: BatchOutcome,
     /// Why replicas have not confirmed its writes.
     unconfirmed: Option<Cause>,
-    /// Set if it ends with a check.
-    checked: Option<Checked>,
+    /// Set if it ends with a confirmation query.
+    confirmation: Option<ReplicaConfirmation>,
     took: Duration,
 }
 
@@ -55,12 +54,13 @@ impl<S> BatchReplies<S> {
     ) -> Self {
         let mut outcome = BatchOutcome::new(result, batch.commands);
 
-        // A batch has its requests, then the `WAIT`, then the check. It is read from its end.
-        let mut checked = None;
+        // A batch has its requests, then the `WAIT`, then the confirmation query. It is read from
+        // its end.
+        let mut confirmation = None;
         let mut unconfirmed = None;
         if let BatchOutcome::Values(values) = &mut outcome {
-            if batch.has_check {
-                checked = Some(Checked::read(values));
+            if batch.asks_confirmation {
+                confirmation = Some(ReplicaConfirmation::read(values));
             }
             if batch.has_wait
                 && let Some(wait) = values.pop()
@@ -74,7 +74,7 @@ impl<S> BatchReplies<S> {
             entries: batch.entries,
             outcome,
             unconfirmed,
-            checked,
+            confirmation,
             took: now.saturating_since(batch.written_at),
         }
     }
@@ -92,9 +92,9 @@ impl<S> BatchReplies<S> {
         self.took
     }
 
-    /// Takes out the result of the check, if the batch had one.
-    pub(crate) const fn take_checked(&mut self) -> Option<Checked> {
-        self.checked.take()
+    /// Takes out the result of the confirmation query, if the batch had one.
+    pub(crate) const fn take_confirmation(&mut self) -> Option<ReplicaConfirmation> {
+        self.confirmation.take()
     }
 
     pub(super) const fn number(&self) -> u64 {

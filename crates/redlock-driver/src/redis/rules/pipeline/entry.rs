@@ -1,6 +1,6 @@
 //! A request at its node, with what its earlier tries may have done.
 //!
-//! A try ends as an [`Answer`]. If it may have been executed, it leaves a *doubt*. The only ways
+//! A try ends as an [`EndedTry`]. If it may have been executed, it leaves a *doubt*. The only ways
 //! from there to another try keep the doubt, and the only way to the caller applies it. So "may
 //! have been executed" never turns into "not executed".
 
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, CommandId, Fault, Instant, Reply};
 
-use crate::redis::codec::SyntaxFallback;
+use crate::redis::codec::SyntaxNegotiation;
 use crate::redis::connect::backoff;
 use crate::request::{Request, RequestId, Role, script_fault};
 
@@ -34,13 +34,13 @@ pub(crate) struct Entry<S> {
     /// It was written on a connection that was idle and not tested.
     pub(crate) written_untested: bool,
     /// Chosen when the request is first written on a connection.
-    pub(super) syntax: Option<SyntaxFallback>,
+    pub(super) syntax: Option<SyntaxNegotiation>,
     /// Set when it is written.
     pub(super) place: ReplyPlace,
     /// A script for several deletes did not find its token.
     pub(super) missed_when_joined: bool,
     /// Another try would come behind the release of its token.
-    pub(crate) overtaken: bool,
+    pub(crate) is_behind_release: bool,
     /// An earlier try has ended.
     is_retry: bool,
     /// It is a release, and a copy has taken over its repetitions.
@@ -73,7 +73,7 @@ pub(crate) struct Repeat {
 }
 
 /// A request with the result of one try.
-pub(crate) struct Answer<S> {
+pub(crate) struct EndedTry<S> {
     entry: Entry<S>,
     reply: Result<Reply, Fault>,
 }
@@ -115,7 +115,7 @@ impl<S> Entry<S> {
                 joined: None,
             },
             missed_when_joined: false,
-            overtaken: false,
+            is_behind_release: false,
             is_retry: false,
             is_copied: false,
             doubt: None,
@@ -187,8 +187,8 @@ impl<S> Entry<S> {
 
     /// Ends a try.
     #[inline]
-    pub(crate) const fn answer(self, reply: Result<Reply, Fault>) -> Answer<S> {
-        Answer { entry: self, reply }
+    pub(crate) const fn end_try(self, reply: Result<Reply, Fault>) -> EndedTry<S> {
+        EndedTry { entry: self, reply }
     }
 
     /// Returns the repetition of a release that has no reply in time. Either of the two may be
@@ -247,7 +247,7 @@ impl<S> Entry<S> {
     }
 }
 
-impl<S> Answer<S> {
+impl<S> EndedTry<S> {
     pub(crate) const fn entry(&self) -> &Entry<S> {
         &self.entry
     }
@@ -306,7 +306,7 @@ impl<S> Answer<S> {
 
     /// Puts a fault in the place of a reply that must not count.
     pub(crate) fn replace(self, fault: Fault) -> Self {
-        self.entry.answer(Err(fault))
+        self.entry.end_try(Err(fault))
     }
 
     /// Returns the request for another try on the same connection.

@@ -21,8 +21,8 @@ pub(super) struct SentBatch<S> {
     pub(super) commands: usize,
     /// A `WAIT` for the setting `replicas` follows its requests.
     pub(super) has_wait: bool,
-    /// It ends with the `WAIT` and `ROLE` of a check.
-    pub(super) has_check: bool,
+    /// It ends with the `WAIT` and `ROLE` of a confirmation query.
+    pub(super) asks_confirmation: bool,
     /// The highest id of its requests.
     pub(super) last_id: Option<RequestId>,
     pub(super) entries: VecDeque<Entry<S>>,
@@ -54,13 +54,13 @@ impl<S> InFlightBatches<S> {
     }
 
     /// Notes that the release of a token in the batch with this number has its reply. The requests
-    /// for that token in earlier batches are marked as overtaken.
+    /// for that token in earlier batches get no further try.
     #[inline]
     pub(super) fn on_released(&mut self, token: Token, number: u64) {
         let earlier = self.batches.iter_mut().take_while(|it| it.number < number);
         for batch in earlier {
             for entry in &mut batch.entries {
-                entry.overtaken |= entry.request.token == Some(token);
+                entry.is_behind_release |= entry.request.token == Some(token);
             }
         }
     }
@@ -82,9 +82,9 @@ impl<S> InFlightBatches<S> {
         self.batches.iter().any(|batch| batch.has_wait)
     }
 
-    /// Returns when the check was written that has no reply.
-    pub(super) fn checking_since(&self) -> Option<Instant> {
-        let batch = self.batches.iter().find(|batch| batch.has_check)?;
+    /// Returns when the confirmation query was written that has no reply.
+    pub(super) fn confirming_since(&self) -> Option<Instant> {
+        let batch = self.batches.iter().find(|batch| batch.asks_confirmation)?;
         Some(batch.written_at)
     }
 

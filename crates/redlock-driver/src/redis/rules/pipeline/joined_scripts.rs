@@ -14,7 +14,7 @@ use redlock_core::{Fault, Reply, ServerError, Token};
 
 use super::batch::UNEXPECTED;
 use super::entry::{Entry, JoinedPlace, ReplyPlace};
-use crate::redis::codec::{self, Capabilities, PackedPipeline, SyntaxFallback};
+use crate::redis::codec::{self, Capabilities, PackedPipeline, SyntaxNegotiation};
 use crate::request::{Request, Role};
 
 /// Encodes a batch, and notes in each entry where its reply will be. Only neighbours for the same
@@ -73,7 +73,7 @@ pub(super) fn pack_alone<S>(
     // A request that the server has rejected already has the syntax for its next try.
     let syntax = entry
         .syntax
-        .get_or_insert_with(|| SyntaxFallback::new(capabilities, &entry.request));
+        .get_or_insert_with(|| SyntaxNegotiation::new(capabilities, &entry.request));
     syntax.share_text(capabilities, &entry.request);
     syntax.pack(&entry.request, out);
 }
@@ -90,7 +90,7 @@ fn pack_joined<S>(
         // The reply to a single call is not wrapped in an array.
         let joined = (count > 1).then_some(JoinedPlace { index, count });
         entry.place = ReplyPlace { command, joined };
-        entry.syntax = Some(SyntaxFallback::new(capabilities, &entry.request));
+        entry.syntax = Some(SyntaxNegotiation::new(capabilities, &entry.request));
     }
 
     // The command is that of the first call, followed by the arguments of the others.

@@ -3,18 +3,13 @@
 //! - A *batch* is written together, and is *in flight* until its replies have come.
 //! - Requests are *joined* if one script carries several of them.
 //! - A *syntax* is one way to write a request. If the server rejects it, the next one is tried.
-//! - A *check* at the end of a batch asks which replicas have the writes of the connection.
 //! - A *retired* connection takes no new requests, and stays open for its missing replies.
 //! - A *user's connection* is one that the application has passed in. It may lead to several
 //!   servers, so each request is a batch of its own, and replies can come in any order.
-//! - An *entry* is a request with the state of its tries. Its *sink* takes the reply to its caller.
-//!   It is *wanted* while a caller waits for it, or if it is a release that the node repeats.
-//! - An acquire is *overtaken* if the release of its token has had a reply already, or has gone to
-//!   another server.
 
 mod batch;
 mod batch_replies;
-mod check;
+mod confirmation;
 mod entry;
 mod in_flight;
 mod joined_deletes;
@@ -29,8 +24,8 @@ use redlock_core::{Cause, CauseKind, Fault, Instant, Reply, Token};
 use self::batch::BatchSize;
 pub(crate) use self::batch::{Batch, BatchId, CallResult, MAX_BATCH, Mode};
 pub(crate) use self::batch_replies::BatchReplies;
-pub(crate) use self::check::{Checked, ReplicaCheck};
-pub(crate) use self::entry::{Answer, Delivery, Entry, Repeat};
+pub(crate) use self::confirmation::{ConfirmationQuery, ReplicaConfirmation};
+pub(crate) use self::entry::{Delivery, EndedTry, Entry, Repeat};
 use self::in_flight::{InFlightBatches, SentBatch};
 use crate::redis::codec::{self, Capabilities, Next};
 use crate::request::{Request, RequestId, Role};
@@ -62,8 +57,8 @@ pub(crate) struct Pipeline<S> {
     /// Once the connection is retired: the tokens of its unanswered acquires.
     acquiring: BTreeSet<Token>,
 
-    /// The check at the end of the next batch, which may have no requests.
-    next_check: Option<ReplicaCheck>,
+    /// The confirmation query at the end of the next batch, which may have no requests.
+    planned_confirmation: Option<ConfirmationQuery>,
     /// An empty list for the requests of the next batch.
     spare: VecDeque<Entry<S>>,
     size: BatchSize,
@@ -120,7 +115,7 @@ impl<S> Pipeline<S> {
             in_flight: InFlightBatches::new(),
             rejected_releases: Vec::new(),
             acquiring: BTreeSet::new(),
-            next_check: None,
+            planned_confirmation: None,
             spare: VecDeque::new(),
             size: BatchSize::new(),
             last_batch: 0,
@@ -134,14 +129,15 @@ impl<S> Pipeline<S> {
         self.unwritten.push_back(entry);
     }
 
-    /// Ends the next batch with this check.
-    pub(crate) const fn plan_check(&mut self, check: ReplicaCheck) {
-        self.next_check = Some(check);
+    /// Ends the next batch with this confirmation query.
+    pub(crate) const fn plan_confirmation(&mut self, query: ConfirmationQuery) {
+        self.planned_confirmation = Some(query);
     }
 
     /// Returns whether there is a batch to write, if `waiting` requests of the node may join it.
     pub(crate) fn can_write(&self, waiting: usize) -> bool {
-        let has_commands = waiting > 0 || !self.unwritten.is_empty() || self.next_check.is_some();
+        let has_commands =
+            waiting > 0 || !self.unwritten.is_empty() || self.planned_confirmation.is_some();
         has_commands && !self.is_writing && self.has_room(waiting)
     }
 
@@ -150,10 +146,11 @@ impl<S> Pipeline<S> {
         match self.mode {
             // A `WAIT` blocks its connection, so the timeouts of several would add up.
             Mode::Batches if self.replicas > 0 && self.in_flight.has_wait() => false,
-            // Requests wait for the end of a check and share the next, unless they fill a batch.
-            Mode::Batches if waiting < MAX_BATCH && self.is_checking() => false,
+            // Requests wait for the end of a confirmation query and share the next, unless they
+            // fill a batch.
+            Mode::Batches if waiting < MAX_BATCH && self.awaits_confirmation() => false,
             Mode::Batches => self.in_flight.count_batches() < MAX_BATCHES_IN_FLIGHT,
-            Mode::Trial => self.in_flight.is_empty(),
+            Mode::OneUntilReply => self.in_flight.is_empty(),
             Mode::Singly | Mode::Retired => true,
         }
     }
@@ -187,9 +184,9 @@ impl<S> Pipeline<S> {
         if let Some(timeout) = wait_timeout {
             replicas::pack_wait(self.replicas, timeout, &mut commands);
         }
-        let check = self.next_check.take();
-        if let Some(check) = check {
-            check.pack(&mut commands);
+        let query = self.planned_confirmation.take();
+        if let Some(query) = query {
+            query.pack(&mut commands);
         }
 
         // Only three requests show that several callers are active: two may be the release of a
@@ -208,7 +205,7 @@ impl<S> Pipeline<S> {
             written_at: now,
             commands: commands.len(),
             has_wait: wait_timeout.is_some(),
-            has_check: check.is_some(),
+            asks_confirmation: query.is_some(),
             last_id: entries.iter().map(|entry| entry.id).max(),
             entries,
         });
@@ -219,7 +216,7 @@ impl<S> Pipeline<S> {
     #[inline]
     fn take_next_entries(&mut self, waiting: &mut VecDeque<Entry<S>>) -> VecDeque<Entry<S>> {
         let max = match self.mode {
-            Mode::Trial | Mode::Singly => 1,
+            Mode::OneUntilReply | Mode::Singly => 1,
             Mode::Batches | Mode::Retired => {
                 self.size.count(self.unwritten.iter().chain(&*waiting))
             }
@@ -248,8 +245,8 @@ impl<S> Pipeline<S> {
 
 /// Replies.
 impl<S> Pipeline<S> {
-    /// Takes out a batch whose call has ended. Pass it to [`next_answer`](Self::next_answer) until
-    /// that returns `None`.
+    /// Takes out a batch whose call has ended. Pass it to [`next_ended_try`](Self::next_ended_try)
+    /// until that returns `None`.
     pub(crate) fn take_batch(
         &mut self,
         now: Instant,
@@ -273,7 +270,7 @@ impl<S> Pipeline<S> {
         if self.liveness == Liveness::Untested {
             self.liveness = Liveness::Alive;
         }
-        if self.mode == Mode::Trial {
+        if self.mode == Mode::OneUntilReply {
             self.mode = Mode::Batches;
         }
     }
@@ -281,14 +278,14 @@ impl<S> Pipeline<S> {
     /// Returns the next request of a batch that is not sent again on this connection, with its
     /// result. `waiting` are the requests of the node that are not written yet.
     #[inline]
-    pub(crate) fn next_answer(
+    pub(crate) fn next_ended_try(
         &mut self,
         batch: &mut BatchReplies<S>,
         waiting: &VecDeque<Entry<S>>,
-    ) -> Option<Answer<S>> {
+    ) -> Option<EndedTry<S>> {
         while let Some(mut entry) = batch.pop_entry() {
             // On a user's connection, a release may get its reply before its acquire does. That
-            // acquire is marked as overtaken, so that it is not sent again.
+            // acquire is marked, so that it is not sent again.
             if let Some(token) = entry.request.token_of(Role::Release) {
                 self.in_flight.on_released(token, batch.number());
             }
@@ -306,7 +303,7 @@ impl<S> Pipeline<S> {
                 result = result.and_then(|it| replicas::confirm(&entry, it, batch.unconfirmed()));
             }
             self.forget(entry.id, entry.request.token_of(Role::Acquire));
-            return Some(entry.answer(result));
+            return Some(entry.end_try(result));
         }
 
         batch.recycle(&mut self.spare);
@@ -356,7 +353,7 @@ impl<S> Pipeline<S> {
     ) -> Next {
         // Another try must be wanted. And an acquire must not run after its own release, or it
         // would leave a key without a holder. That release is either still among the requests here,
-        // or has left them and marked the acquire as `overtaken`. The search is slow, so it runs
+        // or has left them and set `is_behind_release`. The search is slow, so it runs
         // only if there is a reason for another try.
         let has_unanswered_release = |token| {
             let written = self.in_flight.entries().chain(batch.entries());
@@ -365,7 +362,7 @@ impl<S> Pipeline<S> {
         };
         let is_wanted = entry.is_wanted();
         let may_resend = || match entry.request.token_of(Role::Acquire) {
-            Some(token) => is_wanted && !entry.overtaken && !has_unanswered_release(token),
+            Some(token) => is_wanted && !entry.is_behind_release && !has_unanswered_release(token),
             None => is_wanted,
         };
 
@@ -407,7 +404,7 @@ impl<S> Pipeline<S> {
                 request: entry.request.clone(),
             });
         }
-        self.unwritten.push_back(entry.answer(Err(fault)).retry());
+        self.unwritten.push_back(entry.end_try(Err(fault)).retry());
     }
 
     /// Forgets a request that has ended. `acquired` is its token if it is an acquire.
@@ -437,25 +434,25 @@ impl<S> Pipeline<S> {
     }
 
     /// Forgets a batch whose call was dropped, and fails its requests.
-    pub(crate) fn abort(&mut self, number: u64, cause: &Cause) -> Vec<Answer<S>> {
+    pub(crate) fn abort(&mut self, number: u64, cause: &Cause) -> Vec<EndedTry<S>> {
         let Some(batch) = self.in_flight.remove(number) else {
             return Vec::new();
         };
 
-        let mut answers = Vec::with_capacity(batch.entries.len());
+        let mut ended_tries = Vec::with_capacity(batch.entries.len());
         for entry in batch.entries {
             // An acquire may still be executed, so its token stays among the unanswered ones.
             let acquired = None;
             self.forget(entry.id, acquired);
-            answers.push(entry.answer(Err(Fault::Unknown(cause.clone()))));
+            ended_tries.push(entry.end_try(Err(Fault::Unknown(cause.clone()))));
         }
-        answers
+        ended_tries
     }
 
     /// Fails all requests. Those that were written may have been executed.
-    pub(crate) fn close(self, cause: &Cause) -> impl Iterator<Item = Answer<S>> {
-        let unknown = |entry: Entry<S>| entry.answer(Err(Fault::Unknown(cause.clone())));
-        let not_executed = |entry: Entry<S>| entry.answer(Err(Fault::NotExecuted(cause.clone())));
+    pub(crate) fn close(self, cause: &Cause) -> impl Iterator<Item = EndedTry<S>> {
+        let unknown = |entry: Entry<S>| entry.end_try(Err(Fault::Unknown(cause.clone())));
+        let not_executed = |entry: Entry<S>| entry.end_try(Err(Fault::NotExecuted(cause.clone())));
 
         let written = self.in_flight.into_entries().map(unknown);
         let unwritten = self.unwritten.into_iter().map(not_executed);
@@ -469,10 +466,10 @@ impl<S> Pipeline<S> {
     pub(crate) fn mark_stale(
         &mut self,
         keep_until: impl Fn(&Request) -> Instant,
-    ) -> Vec<Answer<S>> {
+    ) -> Vec<EndedTry<S>> {
         self.liveness = Liveness::Stale;
 
-        let mut answers = Vec::new();
+        let mut ended_tries = Vec::new();
         for entry in self.entries_mut() {
             if entry.request.role != Role::Acquire || entry.sink.is_none() {
                 continue;
@@ -480,9 +477,9 @@ impl<S> Pipeline<S> {
             entry.timeout = Some(keep_until(&entry.request));
 
             let for_caller = Entry::new(entry.id, entry.request.clone(), entry.sink.take());
-            answers.push(for_caller.answer(Err(Fault::Unknown(Cause::new(CauseKind::Stale)))));
+            ended_tries.push(for_caller.end_try(Err(Fault::Unknown(Cause::new(CauseKind::Stale)))));
         }
-        answers
+        ended_tries
     }
 }
 
@@ -529,14 +526,14 @@ impl<S> Pipeline<S> {
         self.replied_at
     }
 
-    /// Returns whether a check has been written, and has no reply.
-    pub(crate) fn is_checking(&self) -> bool {
-        self.checking_since().is_some()
+    /// Returns whether a confirmation query has been written, and has no reply.
+    pub(crate) fn awaits_confirmation(&self) -> bool {
+        self.confirming_since().is_some()
     }
 
-    /// Returns when the check was written that has no reply.
-    pub(crate) fn checking_since(&self) -> Option<Instant> {
-        self.in_flight.checking_since()
+    /// Returns when the confirmation query was written that has no reply.
+    pub(crate) fn confirming_since(&self) -> Option<Instant> {
+        self.in_flight.confirming_since()
     }
 
     /// Counts the unanswered requests.

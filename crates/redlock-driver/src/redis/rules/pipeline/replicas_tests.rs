@@ -72,8 +72,8 @@ fn execute(
     };
     let mut replies = connection.take_batch(at(1), number, result).unwrap();
 
-    let answer = connection.next_answer(&mut replies, &VecDeque::new());
-    answer.unwrap().reply().clone()
+    let ended = connection.next_ended_try(&mut replies, &VecDeque::new());
+    ended.unwrap().reply().clone()
 }
 
 /// Returns whether a result says that the write is executed, and may be lost in a failover.

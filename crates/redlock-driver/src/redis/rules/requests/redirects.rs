@@ -13,7 +13,7 @@ use crate::request::Role;
 pub(crate) enum Reroute {
     /// At once to the primary that `MOVED` or `ASK` names.
     Follow(Redirect),
-    /// At the next check of the shards, to the primary of its slot.
+    /// At the next tick of the cluster's monitor, to the primary of its slot.
     Pause,
 }
 
@@ -30,7 +30,7 @@ pub(crate) fn reroute<S>(now: Instant, entry: &Entry<S>, error: &ServerError) ->
 
     // A repeated release has pauses of its own. Near its deadline a caller gets the error, which
     // explains more than a timeout.
-    let may_pause = entry.repeat.is_none() && time_left > 3 * CHECK_INTERVAL;
+    let may_pause = entry.repeat.is_none() && time_left > 3 * TICK_INTERVAL;
 
     match Redirect::parse(error.code(), error.message()) {
         Some(redirect) if may_follow => Some(Reroute::Follow(redirect)),
@@ -54,8 +54,8 @@ fn is_slot_moving(error: &ServerError) -> bool {
     }
 }
 
-/// How often the shards are checked while they have requests.
-pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The time between two ticks of the cluster's monitor.
+pub(crate) const TICK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How many redirects in a row a request follows without a pause.
 pub(crate) const MAX_REDIRECTS: u8 = 4;

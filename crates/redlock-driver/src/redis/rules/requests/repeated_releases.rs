@@ -23,7 +23,7 @@ use crate::redis::connect::backoff;
 use crate::redis::rules::jitter::Jitter;
 use crate::redis::rules::outbox::Outbox;
 use crate::redis::rules::phase::Phase;
-use crate::redis::rules::pipeline::{Answer, Entry, Pipeline, Repeat};
+use crate::redis::rules::pipeline::{EndedTry, Entry, Pipeline, Repeat};
 use crate::redis::socket::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
 use crate::request::{Request, RequestId, Role};
 
@@ -103,11 +103,11 @@ impl<S> PendingReleases<S> {
 
     /// Takes the result of a try of any request, and returns what follows.
     #[inline]
-    pub(crate) fn on_answer(&mut self, now: Instant, answer: &Answer<S>) -> AfterTry {
-        match answer.entry().request.role {
-            Role::Release => self.on_release_answer(now, answer),
+    pub(crate) fn on_try_ended(&mut self, now: Instant, ended: &EndedTry<S>) -> AfterTry {
+        match ended.entry().request.role {
+            Role::Release => self.on_release_ended(now, ended),
             Role::Acquire => {
-                self.on_acquire_answer(answer);
+                self.on_acquire_ended(ended);
                 AfterTry::Done
             }
             Role::Extend | Role::Other => AfterTry::Done,
@@ -116,12 +116,12 @@ impl<S> PendingReleases<S> {
 
     /// Notes the token of an acquire as refused, if the server certainly does not have it.
     #[inline]
-    fn on_acquire_answer(&mut self, answer: &Answer<S>) {
-        let request = &answer.entry().request;
+    fn on_acquire_ended(&mut self, ended: &EndedTry<S>) {
+        let request = &ended.entry().request;
 
         // The token may be stored if this acquire may have run, or if it is a repair, which follows
         // an earlier acquire.
-        if request.is_repair || !answer.is_not_executed() {
+        if request.is_repair || !ended.is_not_executed() {
             return;
         }
         let Some(token) = request.token else {
@@ -137,20 +137,20 @@ impl<S> PendingReleases<S> {
 
     /// Records the result of a release, and returns whether it needs another try.
     #[inline]
-    fn on_release_answer(&mut self, now: Instant, answer: &Answer<S>) -> AfterTry {
-        self.remember(now, answer);
-        if answer.reply().is_ok() {
+    fn on_release_ended(&mut self, now: Instant, ended: &EndedTry<S>) -> AfterTry {
+        self.remember(now, ended);
+        if ended.reply().is_ok() {
             self.confirmed += 1;
         }
 
         // The release was cancelled, or a copy has taken its place.
-        let entry = answer.entry();
+        let entry = ended.entry();
         if !entry.is_open_release() {
             return AfterTry::Done;
         }
 
         // A late reply does not get here, because a copy has taken the place of its release.
-        if answer.reply().is_ok() {
+        if ended.reply().is_ok() {
             self.max_ahead = MAX_UNANSWERED.min(self.max_ahead + 1);
         }
 
@@ -162,7 +162,7 @@ impl<S> PendingReleases<S> {
             return AfterTry::Done;
         }
 
-        match answer.reply() {
+        match ended.reply() {
             Ok(Reply::Error(error)) if is_transient(error) => AfterTry::Repeat(LastTry::Replied),
             Ok(_) => AfterTry::Done,
             // The primary has executed the release, and its replicas get it when they catch up.
@@ -350,11 +350,11 @@ impl<S> PendingReleases<S> {
 impl<S> PendingReleases<S> {
     /// Remembers a release that may have removed a key, for [`repeat_recent`](Self::repeat_recent).
     #[inline]
-    pub(crate) fn remember(&mut self, now: Instant, answer: &Answer<S>) {
+    pub(crate) fn remember(&mut self, now: Instant, ended: &EndedTry<S>) {
         if let Some(recent) = &mut self.recent
-            && answer.may_have_removed_key()
+            && ended.may_have_removed_key()
         {
-            recent.push(now, answer.entry().request.clone());
+            recent.push(now, ended.entry().request.clone());
         }
     }
 

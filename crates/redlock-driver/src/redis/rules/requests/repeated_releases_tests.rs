@@ -11,7 +11,7 @@ const REPEAT: AfterTry = AfterTry::Repeat(LastTry::NoReply);
 
 fn fail(releases: &mut PendingReleases<()>, request: Request, fault: Fault) -> AfterTry {
     releases.on_request(&request);
-    releases.on_answer(at(0), &entry(1, request).answer(Err(fault)))
+    releases.on_try_ended(at(0), &entry(1, request).end_try(Err(fault)))
 }
 
 fn repair() -> Request {
@@ -53,9 +53,9 @@ fn release_is_repeated_unless_its_result_is_final() {
         (Err(NOT_EXECUTED), REPEAT),
     ] {
         let mut releases = PendingReleases::new(false);
-        let answer = entry(1, delete(1, 10)).answer(result.clone());
+        let ended = entry(1, delete(1, 10)).end_try(result.clone());
 
-        assert_eq!(releases.on_answer(at(0), &answer), expected, "{result:?}");
+        assert_eq!(releases.on_try_ended(at(0), &ended), expected, "{result:?}");
         assert_eq!(releases.confirmed(), u64::from(result.is_ok()));
     }
 }
@@ -74,7 +74,7 @@ fn release_that_is_cancelled_or_has_a_copy_is_not_repeated() {
     copied.copy_after_timeout();
 
     for release in [cancelled, copied] {
-        let next = PendingReleases::new(false).on_answer(at(0), &release.answer(Err(LOST)));
+        let next = PendingReleases::new(false).on_try_ended(at(0), &release.end_try(Err(LOST)));
         assert_eq!(next, AfterTry::Done);
     }
 }
@@ -222,11 +222,11 @@ fn release_that_leaves_a_primary_without_a_connection_forgets_its_failures() {
 #[test]
 fn executed_release_is_repeated_once_after_a_failover_while_its_key_can_exist() {
     for result in [Ok(Reply::Int(1)), Err(NOT_REPLICATED)] {
-        let answer = entry(1, delete(1, 10)).answer(result);
+        let ended = entry(1, delete(1, 10)).end_try(result);
         for (may_fail_over, now, expected) in [(true, 60_009, 1), (true, 60_010, 0), (false, 0, 0)]
         {
             let mut releases = PendingReleases::new(may_fail_over);
-            releases.on_answer(at(0), &answer);
+            releases.on_try_ended(at(0), &ended);
             releases.repeat_recent(at(now));
 
             assert_eq!(releases.entries().count(), expected);
@@ -244,7 +244,7 @@ fn release_is_repeated_after_a_failover_if_only_its_copy_has_found_no_key() {
 
     for (release, expected) in [(first, 0), (copy, 1)] {
         let mut releases = PendingReleases::new(true);
-        releases.remember(at(0), &release.answer(Ok(Reply::Int(0))));
+        releases.remember(at(0), &release.end_try(Ok(Reply::Int(0))));
         releases.repeat_recent(at(0));
         assert_eq!(releases.entries().count(), expected);
     }
@@ -256,8 +256,8 @@ fn last_release_is_remembered_until_its_key_would_have_expired() {
     releases.on_request(&set(1, 10));
     assert!(!releases.has_recent());
 
-    let answer = entry(1, delete(1, 10)).answer(Ok(Reply::Int(1)));
-    releases.on_answer(at(5), &answer);
+    let ended = entry(1, delete(1, 10)).end_try(Ok(Reply::Int(1)));
+    releases.on_try_ended(at(5), &ended);
 
     assert!(releases.has_recent());
     assert_eq!(releases.last_recent(at(1_004)).unwrap().replied_at, at(5));
@@ -269,8 +269,8 @@ fn recent_releases_are_repeated_only_while_few_are_pending() {
     let mut releases = pending(&vec![0; ROOM_FOR_ACQUIRES - 1], &mut Outbox::new());
     releases.recent = Some(RecentReleases::default());
     for token in [2, 3] {
-        let answer = entry(1, delete(token, 10)).answer(Ok(Reply::Int(1)));
-        releases.remember(at(0), &answer);
+        let ended = entry(1, delete(token, 10)).end_try(Ok(Reply::Int(1)));
+        releases.remember(at(0), &ended);
     }
 
     releases.repeat_recent(at(0));

@@ -9,7 +9,7 @@ use std::mem;
 use redlock_core::{Fault, Instant};
 
 use crate::redis::rules::phase::Phase;
-use crate::redis::rules::pipeline::{Answer, Batch, Entry, Pipeline};
+use crate::redis::rules::pipeline::{Batch, EndedTry, Entry, Pipeline};
 use crate::request::{Request, RequestId};
 
 /// The requests that any connection may take.
@@ -59,11 +59,11 @@ impl<S> WaitingRequests<S> {
         &mut self,
         cursor: &mut WaitingCursor,
         fault_of: impl Fn(&Request) -> Option<Fault>,
-    ) -> Option<Answer<S>> {
+    ) -> Option<EndedTry<S>> {
         while let Some(entry) = self.entries.get(cursor.0) {
             if let Some(fault) = fault_of(&entry.request) {
                 let entry = self.entries.remove(cursor.0)?;
-                return Some(entry.answer(Err(fault)));
+                return Some(entry.end_try(Err(fault)));
             }
             cursor.0 += 1;
         }

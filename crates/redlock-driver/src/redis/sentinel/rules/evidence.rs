@@ -1,19 +1,15 @@
-//! Holds back each reply of a primary until there is evidence that no planned failover loses it.
+//! Defers each reply of a primary until there is evidence that no planned failover loses it.
 //!
 //! A reply *counts* if the reports of all sentinels *cover* it (see [`coverage`]), or if all
 //! *candidates*, the replicas that a sentinel could promote, confirm it. Other replicas are *left
-//! out*. Replicas are asked only while a sentinel is missing or late, by a *check*: a `WAIT` and a
-//! `ROLE` at the end of a batch. At a periodic *review*, held replies near their deadline fail,
-//! and the node repeats the checks for the others.
+//! out*. Replicas are asked only while a sentinel is missing or late, by a [`ConfirmationQuery`].
+//! At a periodic *review*, deferred replies near their deadline fail, and the node repeats the
+//! confirmation queries for the others.
 //!
 //! The times in this file decide when replicas are asked, and not whether a reply counts.
-//!
-//! A *grant* gives a lease or adds an item. All other requests count as *renewals*, which may leave
-//! out more replicas. The *view* is what all sentinels say, and a *generation* numbers a
-//! connection.
 
 mod coverage;
-mod held_reply;
+mod deferred_reply;
 #[cfg(test)]
 mod tests;
 mod wait_timeout;
@@ -27,48 +23,49 @@ use redlock_core::{Instant, Reply};
 
 use self::coverage::ReportCoverage;
 pub(crate) use self::coverage::WaitPermission;
-use self::held_reply::{ExpiredReply, HeldReply};
+use self::deferred_reply::{DeferredReply, ExpiredReply};
 use self::wait_timeout::wait_timeout;
 use super::View;
 use super::replicas::{Candidates, Write, WriteKind};
 use crate::redis::rules::pipeline::{
-    Answer, BatchId, Checked, Entry, Liveness, Pipeline, ReplicaCheck,
+    BatchId, ConfirmationQuery, EndedTry, Entry, Liveness, Pipeline, ReplicaConfirmation,
 };
 use crate::request::RequestId;
 
-/// The replies of a node that lack evidence, and the state of its checks.
+/// The replies of a node that lack evidence, and the state of its confirmation queries.
 ///
 /// Only [`take_counted`](Self::take_counted) returns replies that a caller may get. After it, a
-/// review is planned if and only if a reply is held.
+/// review is planned if and only if a reply is deferred.
 pub(crate) struct Evidence<S> {
     /// In the order in which they were read.
-    held: VecDeque<HeldReply<S>>,
+    deferred: VecDeque<DeferredReply<S>>,
     coverage: ReportCoverage,
     review_at: Option<Instant>,
-    /// The result of the last check, if it was not enough.
-    failed_check: Option<Checked>,
-    /// When a check was last not enough, or a call has failed for lack of evidence.
+    /// The last confirmation, if it was not enough.
+    failed_confirmation: Option<ReplicaConfirmation>,
+    /// When a confirmation was last not enough, or a call has failed for lack of evidence.
     failed_at: Option<Instant>,
 }
 
-/// The requests of a connection that are a reason for a check.
+/// The requests of a connection that are a reason for a confirmation query.
 #[derive(Clone, Copy)]
-pub(crate) enum CheckScope {
-    /// Those whose replies are held, or have yet to come.
+pub(crate) enum ConfirmationScope {
+    /// Those whose replies are deferred, or have yet to come.
     All,
-    /// Those whose replies are held and have had no check. The others wait for the next review.
-    Unchecked,
+    /// Those whose replies are deferred and have had no confirmation query. The others wait for the
+    /// next review.
+    NotAsked,
 }
 
-/// What a check has shown that concerns all nodes with the same sentinels.
-pub(crate) struct CheckFindings {
+/// What a confirmation has shown that concerns all nodes with the same sentinels.
+pub(crate) struct ConfirmationFindings {
     /// The replicas that are online, and were left out until they are seen again.
     pub(crate) seen_again: Vec<Arc<str>>,
     pub(crate) wait: WaitPermission,
 }
 
 /// The result of a review.
-pub(crate) struct HeldReview<S> {
+pub(crate) struct DeferredReview<S> {
     pub(crate) is_sentinel_late: bool,
     pub(crate) expired: Vec<ExpiredReply<S>>,
 }
@@ -77,49 +74,50 @@ pub(crate) struct HeldReview<S> {
 impl<S> Evidence<S> {
     pub(crate) fn new() -> Self {
         Self {
-            held: VecDeque::new(),
+            deferred: VecDeque::new(),
             coverage: ReportCoverage::default(),
             review_at: None,
-            failed_check: None,
+            failed_confirmation: None,
             failed_at: None,
         }
     }
 
-    /// Returns whether a reply that was just read has to be held.
+    /// Returns whether a reply that was just read has to be deferred.
     #[inline]
-    pub(crate) fn must_hold(
+    pub(crate) fn must_defer(
         &self,
         now: Instant,
         view: &View,
         batch: BatchId,
-        answer: &Answer<S>,
+        ended: &EndedTry<S>,
     ) -> bool {
-        // While others are held, a covered reply goes behind them, to keep the order.
-        if self.held.is_empty() && self.coverage.covers(view, now, batch.generation) {
+        // While others are deferred, a covered reply goes behind them, to keep the order.
+        if self.deferred.is_empty() && self.coverage.covers(view, now, batch.generation) {
             return false;
         }
 
         // A failure promises nothing that a failover could undo.
-        let has_failed = matches!(answer.reply(), Err(_) | Ok(Reply::Error(_)));
+        let has_failed = matches!(ended.reply(), Err(_) | Ok(Reply::Error(_)));
         // No caller relies on an unwanted reply, such as that to a probe or a cancelled request.
-        !has_failed && answer.entry().is_wanted()
+        !has_failed && ended.entry().is_wanted()
     }
 
-    /// Holds a reply that was just read.
-    pub(crate) fn hold(&mut self, now: Instant, batch: BatchId, answer: Answer<S>) {
-        self.held.push_back(HeldReply::new(now, batch, answer));
+    /// Defers a reply that was just read.
+    pub(crate) fn defer(&mut self, now: Instant, batch: BatchId, ended: EndedTry<S>) {
+        self.deferred
+            .push_back(DeferredReply::new(now, batch, ended));
         self.coverage.on_reply(now);
     }
 
     /// Takes out the replies that count, and plans the review of the others.
-    pub(crate) fn take_counted(&mut self, now: Instant, view: &View) -> Vec<HeldReply<S>> {
+    pub(crate) fn take_counted(&mut self, now: Instant, view: &View) -> Vec<DeferredReply<S>> {
         self.coverage.on_view(view);
 
-        let counted = take_if(&mut self.held, |held| {
+        let counted = take_if(&mut self.deferred, |deferred| {
             let is_covered = self
                 .coverage
-                .covers(view, held.read_at(), held.generation());
-            is_covered || held.is_confirmed(view)
+                .covers(view, deferred.read_at(), deferred.generation());
+            is_covered || deferred.is_confirmed(view)
         });
 
         self.plan_review(now, view);
@@ -127,53 +125,57 @@ impl<S> Evidence<S> {
     }
 
     /// Takes out the reply to a request that its caller does not wait for any more.
-    pub(crate) fn remove(&mut self, id: RequestId) -> Option<HeldReply<S>> {
+    pub(crate) fn remove(&mut self, id: RequestId) -> Option<DeferredReply<S>> {
         let index = self
             .entries()
             .position(|entry| entry.id == id && entry.sink.is_some())?;
-        self.held.remove(index)
+        self.deferred.remove(index)
     }
 
-    /// Takes out all replies and forgets their checks, because the node leaves its primary.
-    pub(crate) fn take_all(&mut self) -> VecDeque<HeldReply<S>> {
+    /// Takes out all replies and forgets their confirmation queries, because the node leaves its
+    /// primary.
+    pub(crate) fn take_all(&mut self) -> VecDeque<DeferredReply<S>> {
         self.coverage.forget_replies();
         self.review_at = None;
-        self.failed_check = None;
+        self.failed_confirmation = None;
         self.failed_at = None;
-        mem::take(&mut self.held)
+        mem::take(&mut self.deferred)
     }
 
-    /// Returns the requests whose replies are held.
+    /// Returns the requests whose replies are deferred.
     #[inline]
     pub(crate) fn entries(&self) -> impl ExactSizeIterator<Item = &Entry<S>> {
-        self.held.iter().map(HeldReply::entry)
+        self.deferred.iter().map(DeferredReply::entry)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.held.is_empty()
+        self.deferred.is_empty()
     }
 
-    /// Returns whether a reply is held that has come on the connection of this generation.
-    pub(crate) fn holds_from(&self, generation: u64) -> bool {
-        self.held.iter().any(|held| held.generation() == generation)
+    /// Returns whether a reply is deferred that has come on the connection of this generation.
+    pub(crate) fn has_reply_from(&self, generation: u64) -> bool {
+        self.deferred
+            .iter()
+            .any(|deferred| deferred.generation() == generation)
     }
 
-    /// Returns whether evidence was missing within the last `span`. `checking_since` is when the
-    /// check was written that has no reply yet.
+    /// Returns whether evidence was missing within the last `span`. `confirming_since` is when the
+    /// confirmation query was written that has no reply yet.
     pub(crate) fn was_missing(
         &self,
         now: Instant,
         span: Duration,
-        checking_since: Option<Instant>,
+        confirming_since: Option<Instant>,
     ) -> bool {
         let has_failed = self
             .failed_at
             .is_some_and(|at| now.saturating_since(at) <= span);
 
-        // The check for a lock with a long timeout may fail only after `span`.
-        let is_check_slow = checking_since.is_some_and(|at| now.saturating_since(at) > span / 2);
+        // The confirmation query for a lock with a long timeout may fail only after `span`.
+        let is_confirmation_slow =
+            confirming_since.is_some_and(|at| now.saturating_since(at) > span / 2);
 
-        has_failed || is_check_slow
+        has_failed || is_confirmation_slow
     }
 }
 
@@ -190,16 +192,16 @@ impl<S> Evidence<S> {
         self.coverage.plan_query(now, view, generation, reply_at)
     }
 
-    /// Returns the check for the next batch of a connection, if it needs one. `waiting` are the
-    /// requests that will join that batch.
-    pub(crate) fn next_check<'a>(
+    /// Returns the confirmation query for the next batch of a connection, if it needs one.
+    /// `waiting` are the requests that will join that batch.
+    pub(crate) fn next_confirmation<'a>(
         &'a self,
         now: Instant,
         view: &View,
-        scope: CheckScope,
+        scope: ConfirmationScope,
         connection: &'a Pipeline<S>,
         waiting: impl Iterator<Item = &'a Entry<S>>,
-    ) -> Option<ReplicaCheck> {
+    ) -> Option<ConfirmationQuery> {
         let candidates = view.candidates()?;
         let generation = connection.generation();
         let asks_replicas = self.coverage.is_sentinel_late(now, view)
@@ -209,31 +211,34 @@ impl<S> Evidence<S> {
         }
 
         // A `WAIT` blocks its connection, so the timeouts of several would add up.
-        if connection.is_checking() {
+        if connection.awaits_confirmation() {
             return None;
         }
 
         // An idle connection is given up if its first batch takes long, as it would with a `WAIT`
-        // for a distant replica. So the check follows the reply.
+        // for a distant replica. So the query follows the reply.
         if connection.liveness() == Liveness::Untested {
             return None;
         }
 
-        // Without a request in the scope, there is no timeout and no check.
-        let held = self.held.iter().filter(|it| it.generation() == generation);
+        // Without a request in the scope, there is no timeout and no query.
+        let deferred = self
+            .deferred
+            .iter()
+            .filter(|it| it.generation() == generation);
         let timeout = match scope {
-            CheckScope::All => {
+            ConfirmationScope::All => {
                 let unanswered = connection.entries().chain(waiting);
-                let all = held.map(HeldReply::entry).chain(unanswered);
+                let all = deferred.map(DeferredReply::entry).chain(unanswered);
                 wait_timeout(now, view.reply_time, all)?
             }
-            CheckScope::Unchecked => {
-                let unchecked = held.filter(|it| !it.has_had_check());
-                wait_timeout(now, view.reply_time, unchecked.map(HeldReply::entry))?
+            ConfirmationScope::NotAsked => {
+                let not_asked = deferred.filter(|it| !it.were_replicas_asked());
+                wait_timeout(now, view.reply_time, not_asked.map(DeferredReply::entry))?
             }
         };
 
-        Some(ReplicaCheck {
+        Some(ConfirmationQuery {
             replicas: self.replicas_to_await(candidates),
             timeout,
         })
@@ -241,14 +246,14 @@ impl<S> Evidence<S> {
 
     /// Returns for how many replicas the next `WAIT` waits.
     fn replicas_to_await(&self, candidates: &Candidates) -> usize {
-        // The first check waits for the fewest replicas that any write needs.
-        let Some(failed) = &self.failed_check else {
-            return candidates.needed(RENEWAL);
+        // The first query waits for the fewest replicas that any write needs.
+        let Some(failed) = &self.failed_confirmation else {
+            return candidates.needed(NON_GRANT);
         };
 
-        // The last check was not enough, and has shown which replicas are online. Only these are
-        // awaited, because a wait for another would hold up the renewals behind it. `WAIT` takes a
-        // number and counts any replica. So that number is all that have confirmed, even if they
+        // The last confirmation was not enough, and has shown which replicas are online. Only these
+        // are awaited, because a wait for another would delay the renewals behind it. `WAIT` takes
+        // a number and counts any replica. So that number is all that have confirmed, even if they
         // are left out, plus the needed ones that were behind.
         let needed_behind = failed
             .behind
@@ -257,44 +262,48 @@ impl<S> Evidence<S> {
         failed.confirming.len() + needed_behind.count()
     }
 
-    /// Takes the result of the check at the end of a batch.
-    pub(crate) fn on_checked(
+    /// Takes the result of the confirmation query at the end of a batch.
+    pub(crate) fn on_confirmation(
         &mut self,
         now: Instant,
         view: &View,
         batch: BatchId,
-        mut checked: Checked,
-    ) -> CheckFindings {
+        mut confirmation: ReplicaConfirmation,
+    ) -> ConfirmationFindings {
         let mut is_enough = true;
-        for held in self.held.iter_mut().filter(|it| it.is_checked_by(batch)) {
-            held.on_checked(Arc::clone(&checked.confirming));
-            is_enough &= held.has_enough_replicas(view);
+        for deferred in self
+            .deferred
+            .iter_mut()
+            .filter(|it| it.is_written_by_end_of(batch))
+        {
+            deferred.on_confirmation(Arc::clone(&confirmation.confirming));
+            is_enough &= deferred.has_enough_replicas(view);
         }
 
         // A replica that is left out may have ended the `WAIT` before a slower one has confirmed.
-        // The next check waits for both, so it needs no pause. After further failures the pause
-        // applies, or checks could follow each other without end.
-        let is_first_failure = !is_enough && self.failed_check.is_none();
-        if is_first_failure && has_counted_left_out_replica(view, &checked) {
+        // The next query waits for both, so it needs no pause. After further failures the pause
+        // applies, or queries could follow each other without end.
+        let is_first_failure = !is_enough && self.failed_confirmation.is_none();
+        if is_first_failure && has_counted_left_out_replica(view, &confirmation) {
             self.review_at = Some(now);
         }
 
-        let seen_again = replicas_seen_again(view, &checked);
+        let seen_again = replicas_seen_again(view, &confirmation);
         let wait = self
             .coverage
-            .on_wait(batch.generation, checked.refusal.take());
+            .on_wait(batch.generation, confirmation.refusal.take());
         match wait {
-            WaitPermission::Unchanged if is_enough => self.failed_check = None,
-            WaitPermission::Unchanged => self.on_check_failed(now, checked),
-            // Such a check has only tested the permission, and is no sign of a failover.
+            WaitPermission::Unchanged if is_enough => self.failed_confirmation = None,
+            WaitPermission::Unchanged => self.on_confirmation_failed(now, confirmation),
+            // Such a query has only tested the permission, and is no sign of a failover.
             WaitPermission::Refused(_) | WaitPermission::Restored => {}
         }
 
-        CheckFindings { seen_again, wait }
+        ConfirmationFindings { seen_again, wait }
     }
 
-    fn on_check_failed(&mut self, now: Instant, checked: Checked) {
-        self.failed_check = Some(checked);
+    fn on_confirmation_failed(&mut self, now: Instant, confirmation: ReplicaConfirmation) {
+        self.failed_confirmation = Some(confirmation);
         if self.failed_at.is_none_or(|last| now > last) {
             self.failed_at = Some(now);
         }
@@ -309,7 +318,7 @@ impl<S> Evidence<S> {
 
     /// Plans a review for when a sentinel becomes late, or after an interval if one is already.
     fn plan_review(&mut self, now: Instant, view: &View) {
-        if self.held.is_empty() {
+        if self.deferred.is_empty() {
             self.review_at = None;
             return;
         }
@@ -323,38 +332,38 @@ impl<S> Evidence<S> {
         }
     }
 
-    /// Returns how long after `now` the held replies need their next review.
+    /// Returns how long after `now` the deferred replies need their next review.
     fn review_interval(&self, now: Instant) -> Duration {
-        if self.failed_check.is_none() {
+        if self.failed_confirmation.is_none() {
             return REVIEW_INTERVAL;
         }
 
         // A missing replica takes seconds to come. Meanwhile callers pile up, and at the usual
-        // interval their checks and queries would overload the sentinels.
+        // interval their queries would overload the sentinels.
         let awaited = self.entries().filter(|entry| entry.sink.is_some());
         let Some(deadline) = awaited.map(|entry| entry.request.deadline).min() else {
-            return FAILED_CHECK_INTERVAL;
+            return UNCONFIRMED_INTERVAL;
         };
 
         // The review must still come in time to fail the first call before its deadline.
         let until_expiry = deadline.saturating_since(now).saturating_sub(EXPIRY_MARGIN);
-        until_expiry.clamp(REVIEW_INTERVAL, FAILED_CHECK_INTERVAL)
+        until_expiry.clamp(REVIEW_INTERVAL, UNCONFIRMED_INTERVAL)
     }
 
-    /// Begins a review, or returns `None` if none is due or no reply is held. If a sentinel is
+    /// Begins a review, or returns `None` if none is due or no reply is deferred. If a sentinel is
     /// late, takes out the replies that expire. `current` is the generation of the connection in
     /// use.
     ///
-    /// The caller then repeats the checks, and calls [`take_counted`](Self::take_counted), which
-    /// plans the next review.
+    /// The caller then repeats the confirmation queries, and calls
+    /// [`take_counted`](Self::take_counted), which plans the next review.
     pub(crate) fn review(
         &mut self,
         now: Instant,
         view: &View,
         current: Option<u64>,
-    ) -> Option<HeldReview<S>> {
+    ) -> Option<DeferredReview<S>> {
         let due = self.review_at.take_if(|at| now >= *at);
-        if due.is_none() || self.held.is_empty() {
+        if due.is_none() || self.deferred.is_empty() {
             return None;
         }
 
@@ -366,7 +375,7 @@ impl<S> Evidence<S> {
             Vec::new()
         };
 
-        Some(HeldReview {
+        Some(DeferredReview {
             is_sentinel_late,
             expired,
         })
@@ -380,44 +389,49 @@ impl<S> Evidence<S> {
         view: &View,
         current: Option<u64>,
     ) -> Vec<ExpiredReply<S>> {
-        let expired = take_if(&mut self.held, |held| {
-            let is_deadline_near = held.deadline() <= now.saturating_add(EXPIRY_MARGIN);
+        let expired = take_if(&mut self.deferred, |deferred| {
+            let is_deadline_near = deferred.deadline() <= now.saturating_add(EXPIRY_MARGIN);
 
             // Without the permission to ask replicas, a reply waits for the reports alone.
-            let needs_replicas = self.coverage.may_ask_replicas(view, held.generation());
+            let needs_replicas = self.coverage.may_ask_replicas(view, deferred.generation());
 
-            // The first check of a reply may still succeed in time.
-            let can_be_checked = current == Some(held.generation()) && view.candidates().is_some();
-            let awaits_first_check = can_be_checked && !held.has_had_check();
+            // The first confirmation query of a reply may still succeed in time.
+            let can_be_confirmed =
+                current == Some(deferred.generation()) && view.candidates().is_some();
+            let awaits_first_confirmation = can_be_confirmed && !deferred.were_replicas_asked();
 
-            is_deadline_near && needs_replicas && !awaits_first_check
+            is_deadline_near && needs_replicas && !awaits_first_confirmation
         });
 
         if !expired.is_empty() {
             self.failed_at = Some(now);
         }
-        expired.into_iter().map(|held| held.expire(view)).collect()
+        expired
+            .into_iter()
+            .map(|deferred| deferred.expire(view))
+            .collect()
     }
 }
 
-/// Returns whether the `WAIT` of a check has counted a replica that need not confirm.
-fn has_counted_left_out_replica(view: &View, checked: &Checked) -> bool {
+/// Returns whether the `WAIT` of a confirmation query has counted a replica that need not confirm.
+fn has_counted_left_out_replica(view: &View, confirmation: &ReplicaConfirmation) -> bool {
     let Some(candidates) = view.candidates() else {
         return false;
     };
-    checked
+    confirmation
         .confirming
         .iter()
         .any(|name| candidates.leaves_out(GRANT, name))
 }
 
-/// Returns the replicas that a check has found online, and that are left out until they are seen.
-fn replicas_seen_again(view: &View, checked: &Checked) -> Vec<Arc<str>> {
+/// Returns the replicas that a confirmation query has found online, and that are left out until
+/// they are seen.
+fn replicas_seen_again(view: &View, confirmation: &ReplicaConfirmation) -> Vec<Arc<str>> {
     let Some(candidates) = view.candidates() else {
         return Vec::new();
     };
 
-    let online = checked.confirming.iter().chain(&checked.behind);
+    let online = confirmation.confirming.iter().chain(&confirmation.behind);
     online
         .filter(|name| candidates.is_unseen(name))
         .cloned()
@@ -443,14 +457,14 @@ fn take_if<T>(queue: &mut VecDeque<T>, is_taken: impl Fn(&T) -> bool) -> Vec<T> 
 /// Any grant for which the reports of the sentinels are recent enough.
 const GRANT: Write = Write::covered_by_reports(WriteKind::Grant);
 
-/// Any renewal for which the reports of the sentinels are recent enough.
-const RENEWAL: Write = Write::covered_by_reports(WriteKind::Renewal);
+/// Any other write for which the reports of the sentinels are recent enough.
+const NON_GRANT: Write = Write::covered_by_reports(WriteKind::NonGrant);
 
 /// The time between two reviews while a sentinel is late.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The time between two reviews after a check that was not enough.
-const FAILED_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// The time between two reviews after a confirmation that was not enough.
+const UNCONFIRMED_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long before its deadline a reply without evidence is failed.
 const EXPIRY_MARGIN: Duration = REVIEW_INTERVAL.saturating_mul(2);

@@ -117,7 +117,7 @@ pub(crate) struct View {
     pub(crate) covered_until: Option<Instant>,
     /// No sentinel is missing, so the replies that are covered count.
     pub(crate) is_complete: bool,
-    pub(crate) fallback: Fallback,
+    pub(crate) replicas: KnownReplicas,
     /// The address of each sentinel, and until when its report covers replies.
     pub(crate) sentinels: Vec<(Arc<str>, Option<Instant>)>,
     /// The primary is new, and a sentinel still makes the replicas follow it.
@@ -131,15 +131,14 @@ pub(crate) struct View {
     pub(crate) open_time: Duration,
 }
 
-/// What takes the place of a sentinel that cannot be asked.
+/// The replicas whose confirmation takes the place of a sentinel that cannot be asked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Fallback {
+pub(crate) enum KnownReplicas {
     /// No sentinel has listed the replicas of the primary yet.
     #[default]
     Unknown,
-    /// The confirmation by these replicas.
-    Replicas(Candidates),
-    /// Nothing, because the user may not list the replicas.
+    Listed(Candidates),
+    /// The user may not list the replicas.
     Forbidden,
 }
 
@@ -172,7 +171,7 @@ impl QueryReply {
 
 impl View {
     pub(crate) const fn candidates(&self) -> Option<&Candidates> {
-        if let Fallback::Replicas(candidates) = &self.fallback {
+        if let KnownReplicas::Listed(candidates) = &self.replicas {
             Some(candidates)
         } else {
             None

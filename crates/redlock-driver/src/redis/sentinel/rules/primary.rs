@@ -18,7 +18,7 @@ use super::replicas::ReplicaRule;
 use super::roster::{Roster, Sentinel};
 use super::schedule::{AT_ONCE, REPLY_MARGIN};
 use super::{
-    FailoverStage, Fallback, Primary, Query, QueryReply, SentinelReport, Verdict, View,
+    FailoverStage, KnownReplicas, Primary, Query, QueryReply, SentinelReport, Verdict, View,
     reset_advice,
 };
 
@@ -197,7 +197,7 @@ impl SentinelMachine {
     pub(crate) fn update_view(&mut self, now: Instant) -> View {
         let verdict = self.decide(now);
         self.adopt(&verdict);
-        let fallback = self.update_fallback();
+        let replicas = self.update_replicas();
 
         // After a restart, a sentinel reports the time since that restart. So the longest time is
         // used.
@@ -209,7 +209,7 @@ impl SentinelMachine {
             term: self.term,
             covered_until: self.all_cover_until(now),
             is_complete: self.is_complete(),
-            fallback,
+            replicas,
             sentinels: self.each_covers_until(),
             is_reconfiguring: self.agreeing().any(Sentinel::is_reconfiguring),
             promoted_for,
@@ -281,18 +281,18 @@ impl SentinelMachine {
     }
 
     /// Passes the lists of replicas to their rule, and returns what replaces a missing sentinel.
-    fn update_fallback(&mut self) -> Fallback {
+    fn update_replicas(&mut self) -> KnownReplicas {
         let in_use = self.in_use.as_ref();
         let Some(reports) = in_use.and_then(|it| self.roster.replica_reports(&it.primary)) else {
             return match self.roster.refusal() {
-                Some(_) => Fallback::Forbidden,
-                None => Fallback::Unknown,
+                Some(_) => KnownReplicas::Forbidden,
+                None => KnownReplicas::Unknown,
             };
         };
 
         let candidates = self.replica_rule.update(&reports);
         self.leaves_out_replica = candidates.leaves_out_any();
-        Fallback::Replicas(candidates)
+        KnownReplicas::Listed(candidates)
     }
 }
 

@@ -608,14 +608,17 @@ fn primary_in_use_stays_in_a_tie() {
 #[test]
 fn replicas_are_not_asked_only_if_their_list_is_refused() {
     let mut machine = agreed();
-    assert_eq!(machine.update_view(at(0)).fallback, Fallback::Unknown);
+    assert_eq!(machine.update_view(at(0)).replicas, KnownReplicas::Unknown);
 
     let refused = SentinelReport {
         replicas: Some(Err(Problem::ForbiddenCommand.cause())),
         ..report((5, OLD, FailoverStage::None))
     };
     machine.on_report(at(0), 0, at(0), without_listing(refused));
-    assert_eq!(machine.update_view(at(0)).fallback, Fallback::Forbidden);
+    assert_eq!(
+        machine.update_view(at(0)).replicas,
+        KnownReplicas::Forbidden
+    );
 }
 
 #[test]

@@ -86,15 +86,15 @@ impl ReplicaRule {
 
         let mut candidates = Vec::new();
         for names in reports.names_by_server() {
-            // A replica that may have caught up must confirm grants, but not renewals. So one that
-            // is left out of grants is left out of all writes.
+            // A replica that may have caught up must confirm grants, but no other writes. So one
+            // that is left out of grants is left out of all writes.
             let grant_votes = reports.votes(&names, WriteKind::Grant);
-            let renewal_votes = reports.votes(&names, WriteKind::Renewal);
+            let non_grant_votes = reports.votes(&names, WriteKind::NonGrant);
             let candidate = CandidateReplica {
                 confirms_with_priority_0: reports.confirms_with_priority_0(&names),
                 names,
                 grants: reports.count(&grant_votes),
-                renewals: reports.count(&renewal_votes),
+                non_grants: reports.count(&non_grant_votes),
             };
 
             self.update_unseen(&candidate, &grant_votes);
@@ -130,16 +130,16 @@ impl ReplicaRule {
         // unseen replicas stay out only beside one that must confirm all writes.
         let has_other_replica = candidates
             .iter()
-            .any(|it| it.renewals == LeftOut::No && !is_unseen(it));
+            .any(|it| it.non_grants == LeftOut::No && !is_unseen(it));
         if !has_other_replica {
             return;
         }
 
         for candidate in candidates.iter_mut().filter(|it| is_unseen(it)) {
-            // For renewals this also replaces `Until`, which needs ever new reports: a slow
-            // sentinel would then cost a held lease, although a dead one does not. Grants keep an
-            // `Until`, and wait for those reports.
-            candidate.renewals = LeftOut::UntilSeen;
+            // For other writes than grants, this also replaces `Until`, which needs ever new
+            // reports: a slow sentinel would then cost a held lease, although a dead one does not.
+            // Grants keep an `Until`, and wait for those reports.
+            candidate.non_grants = LeftOut::UntilSeen;
 
             if candidate.grants == LeftOut::No {
                 candidate.grants = LeftOut::UntilSeen;

@@ -180,7 +180,7 @@ async fn compare_commands_are_used_if_scripts_are_rejected() {
 
 /// `DELIFEQ` without arguments shows whether the server has the command, and deletes nothing.
 #[tokio::test(start_paused = true)]
-async fn extension_before_the_first_release_probes_for_delifeq_once() {
+async fn extension_before_the_first_release_asks_for_delifeq_once() {
     let (delete, extend) = (delete(1, 1_000_000), extend(1, 1_000_000));
     let (rig, takes) = (rig([]), VALKEY_9.without_scripts());
     assert_eq!(
@@ -238,7 +238,7 @@ async fn set_if_equal_is_never_sent_to_a_server_without_delifeq() {
 
 /// After a reply that shows nothing, the next extension probes again.
 #[tokio::test(start_paused = true)]
-async fn unclear_reply_to_a_probe_is_ignored() {
+async fn unclear_reply_to_delifeq_is_ignored() {
     for reply in [
         error_reply("LOADING"),
         error_reply("NOPERM no"),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use redlock_core::{Cause, Instant};
 
-use crate::redis::sentinel::rules::{Fallback, View};
+use crate::redis::sentinel::rules::{KnownReplicas, View};
 
 /// Which replies of one node the reports have yet to cover.
 ///
@@ -48,7 +48,7 @@ impl ReportCoverage {
     /// Returns whether the user has the permissions to list the replicas, and to send `WAIT` on
     /// this connection. Each new connection tries `WAIT` again.
     pub(super) fn may_ask_replicas(&self, view: &View, generation: u64) -> bool {
-        let may_list = !matches!(view.fallback, Fallback::Forbidden);
+        let may_list = !matches!(view.replicas, KnownReplicas::Forbidden);
         let may_wait = self
             .wait_refused_on
             .is_none_or(|refused_on| generation > refused_on);

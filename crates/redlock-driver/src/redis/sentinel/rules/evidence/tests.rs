@@ -7,7 +7,7 @@ use redlock_core::{Cause, CauseKind, Fault, Problem, ServerError};
 use super::*;
 use crate::redis::codec::{Capabilities, NOT_EXECUTED};
 use crate::redis::rules::pipeline::{Mode, PipelineOptions, Repeat};
-use crate::redis::sentinel::rules::Fallback;
+use crate::redis::sentinel::rules::KnownReplicas;
 use crate::redis::sentinel::rules::replicas::{
     Contact, Electorate, Link, ListedReplica, ReplicaRule, Reports, SentinelList,
 };
@@ -34,7 +34,7 @@ fn view_with(asked_at: u64, link: Link) -> View {
     let until = Some(at(asked_at + 50));
     View {
         covered_until: until,
-        fallback: Fallback::Replicas(candidates),
+        replicas: KnownReplicas::Listed(candidates),
         sentinels: vec![
             ("s:1".into(), until),
             ("s:2".into(), until),
@@ -87,31 +87,31 @@ fn complete(until: u64) -> View {
     }
 }
 
-fn yes(request: Request) -> Answer<()> {
-    Entry::new(RequestId(1), request, Some(())).answer(Ok(Reply::Int(1)))
+fn yes(request: Request) -> EndedTry<()> {
+    Entry::new(RequestId(1), request, Some(())).end_try(Ok(Reply::Int(1)))
 }
 
 fn grant() -> Request {
     set(1, 1_000)
 }
 
-fn holding(request: Request) -> Evidence<()> {
+fn deferring(request: Request) -> Evidence<()> {
     let mut evidence = Evidence::new();
-    evidence.hold(NOW, BATCH, yes(request));
+    evidence.defer(NOW, BATCH, yes(request));
     evidence
 }
 
-fn confirmed_by(names: &str) -> Checked {
-    Checked {
+fn confirmed_by(names: &str) -> ReplicaConfirmation {
+    ReplicaConfirmation {
         confirming: names.split_whitespace().map(Arc::from).collect(),
-        ..Checked::default()
+        ..ReplicaConfirmation::default()
     }
 }
 
-fn refused() -> Checked {
-    Checked {
+fn refused() -> ReplicaConfirmation {
+    ReplicaConfirmation {
         refusal: Some(Cause::new(CauseKind::Rejected)),
-        ..Checked::default()
+        ..ReplicaConfirmation::default()
     }
 }
 
@@ -119,10 +119,10 @@ fn counts(evidence: &mut Evidence<()>, view: &View) -> bool {
     !evidence.take_counted(NOW, view).is_empty()
 }
 
-/// Returns whether a grant counts after the check at the end of this batch.
-fn counts_after(view: &View, batch: BatchId, checked: Checked) -> bool {
-    let mut evidence = holding(grant());
-    evidence.on_checked(NOW, view, batch, checked);
+/// Returns whether a grant counts after the confirmation query at the end of this batch.
+fn counts_after(view: &View, batch: BatchId, confirmation: ReplicaConfirmation) -> bool {
+    let mut evidence = deferring(grant());
+    evidence.on_confirmation(NOW, view, batch, confirmation);
     counts(&mut evidence, view)
 }
 
@@ -131,10 +131,15 @@ fn connection(generation: u64) -> Pipeline<()> {
     Pipeline::new(generation, Capabilities::default(), Mode::Batches, options)
 }
 
-/// Returns for how many replicas the next check waits, if there is one.
-fn awaited(evidence: &Evidence<()>, now: u64, view: &View, scope: CheckScope) -> Option<usize> {
-    let check = evidence.next_check(at(now), view, scope, &connection(2), iter::empty())?;
-    Some(check.replicas)
+/// Returns for how many replicas the next confirmation query waits, if there is one.
+fn awaited(
+    evidence: &Evidence<()>,
+    now: u64,
+    view: &View,
+    scope: ConfirmationScope,
+) -> Option<usize> {
+    let query = evidence.next_confirmation(at(now), view, scope, &connection(2), iter::empty())?;
+    Some(query.replicas)
 }
 
 /// Returns whether evidence was missing in the second before this time.
@@ -143,10 +148,10 @@ fn was_missing(evidence: &Evidence<()>, now: u64) -> bool {
 }
 
 /// Returns the reply to a release that the node repeats without a caller.
-fn repeated_release() -> Answer<()> {
+fn repeated_release() -> EndedTry<()> {
     let mut entry = Entry::new(RequestId(1), delete(1, 50), None);
     entry.repeat = Some(Repeat::until(at(9_000)));
-    entry.answer(Ok(Reply::Int(1)))
+    entry.end_try(Ok(Reply::Int(1)))
 }
 
 #[test]
@@ -161,17 +166,17 @@ fn reply_counts_if_all_reports_cover_the_time_at_which_it_was_read() {
         (partial(100), false),
         (no_reports, false),
     ] {
-        let is_held = Evidence::new().must_hold(NOW, &view, BATCH, &yes(grant()));
-        assert_eq!(is_held, !expected, "{view:?}");
+        let is_deferred = Evidence::new().must_defer(NOW, &view, BATCH, &yes(grant()));
+        assert_eq!(is_deferred, !expected, "{view:?}");
 
-        let counted = holding(grant()).take_counted(at(500), &view);
+        let counted = deferring(grant()).take_counted(at(500), &view);
         assert_eq!(counted.len(), usize::from(expected), "{view:?}");
     }
 }
 
 #[test]
-fn covered_reply_does_not_overtake_a_held_one() {
-    assert!(holding(grant()).must_hold(NOW, &complete(100), BATCH, &yes(grant())));
+fn covered_reply_does_not_overtake_a_deferred_one() {
+    assert!(deferring(grant()).must_defer(NOW, &complete(100), BATCH, &yes(grant())));
 }
 
 #[test]
@@ -183,9 +188,9 @@ fn only_failures_and_unwanted_replies_need_no_evidence() {
         (Some(()), Err(NOT_EXECUTED), false),
         (None, Ok(Reply::Ok), false),
     ] {
-        let answer = Entry::new(RequestId(1), grant(), sink).answer(result);
-        let is_held = Evidence::new().must_hold(NOW, &partial(100), BATCH, &answer);
-        assert_eq!(is_held, expected, "{:?}", answer.reply());
+        let ended = Entry::new(RequestId(1), grant(), sink).end_try(result);
+        let is_deferred = Evidence::new().must_defer(NOW, &partial(100), BATCH, &ended);
+        assert_eq!(is_deferred, expected, "{:?}", ended.reply());
     }
 }
 
@@ -215,23 +220,23 @@ fn wait_confirms_no_write_of_a_later_batch() {
 #[test]
 fn confirmations_count_only_once_the_replicas_are_listed() {
     let unlisted = View {
-        fallback: Fallback::Unknown,
+        replicas: KnownReplicas::Unknown,
         ..partial(100)
     };
-    let evidence = &mut holding(grant());
-    evidence.on_checked(NOW, &unlisted, BATCH, confirmed_by(BOTH));
+    let evidence = &mut deferring(grant());
+    evidence.on_confirmation(NOW, &unlisted, BATCH, confirmed_by(BOTH));
 
     assert!(!counts(evidence, &unlisted));
     assert!(counts(evidence, &partial(100)));
 }
 
 #[test]
-fn reply_needs_a_check_also_without_candidates() {
+fn reply_needs_a_confirmation_also_without_candidates() {
     let view = View {
-        fallback: Fallback::Replicas(Candidates::default()),
+        replicas: KnownReplicas::Listed(Candidates::default()),
         ..partial(100)
     };
-    assert!(!counts(&mut holding(grant()), &view));
+    assert!(!counts(&mut deferring(grant()), &view));
     assert!(counts_after(&view, BATCH, confirmed_by("")));
 }
 
@@ -254,8 +259,8 @@ fn replica_that_is_not_in_sync_must_confirm_only_grants() {
         (delete(1, 1_000), true),
         (read, true),
     ] {
-        let evidence = &mut holding(request.clone());
-        evidence.on_checked(NOW, &view, BATCH, confirmed_by("a:1"));
+        let evidence = &mut deferring(request.clone());
+        evidence.on_confirmation(NOW, &view, BATCH, confirmed_by("a:1"));
         assert_eq!(counts(evidence, &view), expected, "{request:?}");
     }
 }
@@ -272,10 +277,10 @@ fn replica_is_left_out_only_by_reports_that_cover_the_reply() {
 fn other_reports_are_enough_if_the_user_may_not_list_replicas() {
     for (until, expected) in [(99, false), (100, true)] {
         let view = View {
-            fallback: Fallback::Forbidden,
+            replicas: KnownReplicas::Forbidden,
             ..partial(until)
         };
-        assert_eq!(counts(&mut holding(grant()), &view), expected);
+        assert_eq!(counts(&mut deferring(grant()), &view), expected);
     }
 }
 
@@ -295,9 +300,9 @@ fn refusal_ends_when_a_later_connection_accepts_wait() {
         (2, WaitPermission::Unchanged),
         (3, WaitPermission::Restored),
     ] {
-        let evidence = &mut holding(grant());
-        evidence.on_checked(NOW, &view, BATCH, refused());
-        let findings = evidence.on_checked(NOW, &view, batch(generation, 6), confirmed_by(""));
+        let evidence = &mut deferring(grant());
+        evidence.on_confirmation(NOW, &view, BATCH, refused());
+        let findings = evidence.on_confirmation(NOW, &view, batch(generation, 6), confirmed_by(""));
 
         assert_eq!(findings.wait, expected);
         assert_eq!(counts(evidence, &view), generation == 2);
@@ -308,14 +313,14 @@ fn refusal_ends_when_a_later_connection_accepts_wait() {
 fn reply_that_counts_passes_others_which_keep_their_order() {
     let mut evidence = Evidence::new();
     for generation in 1..=4 {
-        evidence.hold(NOW, batch(generation, 1), yes(grant()));
+        evidence.defer(NOW, batch(generation, 1), yes(grant()));
     }
-    evidence.on_checked(NOW, &partial(100), batch(3, 1), confirmed_by(BOTH));
+    evidence.on_confirmation(NOW, &partial(100), batch(3, 1), confirmed_by(BOTH));
 
     for (view, expected) in [(partial(100), vec![3]), (complete(100), vec![1, 2, 4])] {
         let counted = evidence.take_counted(NOW, &view);
         assert_eq!(
-            Vec::from_iter(counted.iter().map(HeldReply::generation)),
+            Vec::from_iter(counted.iter().map(DeferredReply::generation)),
             expected
         );
     }
@@ -324,8 +329,8 @@ fn reply_that_counts_passes_others_which_keep_their_order() {
 
 #[test]
 fn replicas_are_asked_only_while_a_sentinel_is_missing_or_late() {
-    let evidence = &holding(grant());
-    let scope = CheckScope::All;
+    let evidence = &deferring(grant());
+    let scope = ConfirmationScope::All;
 
     assert_eq!(awaited(evidence, 100, &partial(99), scope), Some(2));
     assert_eq!(awaited(evidence, 129, &complete(99), scope), None);
@@ -333,63 +338,79 @@ fn replicas_are_asked_only_while_a_sentinel_is_missing_or_late() {
 }
 
 #[test]
-fn connection_has_one_check_at_a_time() {
-    let evidence = holding(grant());
+fn connection_has_one_confirmation_at_a_time() {
+    let evidence = deferring(grant());
     let view = partial(100);
-    let next =
-        |it: &Pipeline<()>| evidence.next_check(NOW, &view, CheckScope::All, it, iter::empty());
+    let next = |it: &Pipeline<()>| {
+        evidence.next_confirmation(NOW, &view, ConfirmationScope::All, it, iter::empty())
+    };
     assert!(next(&connection(3)).is_none());
 
     let mut connection = connection(2);
-    connection.plan_check(next(&connection).unwrap());
+    connection.plan_confirmation(next(&connection).unwrap());
     connection.write(NOW, &mut VecDeque::new()).unwrap();
     assert!(next(&connection).is_none());
 }
 
 #[test]
-fn idle_connection_gets_no_check_before_its_first_reply() {
+fn idle_connection_gets_no_confirmation_before_its_first_reply() {
     let mut idle = connection(2);
     idle.mark_untested();
 
-    let evidence = holding(grant());
-    let check = evidence.next_check(NOW, &partial(100), CheckScope::All, &idle, iter::empty());
-    assert!(check.is_none());
+    let evidence = deferring(grant());
+    let query = evidence.next_confirmation(
+        NOW,
+        &partial(100),
+        ConfirmationScope::All,
+        &idle,
+        iter::empty(),
+    );
+    assert!(query.is_none());
 }
 
 #[test]
-fn failed_check_is_repeated_at_the_review_for_the_replicas_that_are_online() {
+fn failed_confirmation_is_repeated_at_the_review_for_the_replicas_that_are_online() {
     let view = partial(100);
-    let evidence = &mut holding(grant());
-    evidence.on_checked(NOW, &view, BATCH, confirmed_by("a:1"));
+    let evidence = &mut deferring(grant());
+    evidence.on_confirmation(NOW, &view, BATCH, confirmed_by("a:1"));
     evidence.take_counted(NOW, &view);
 
-    assert_eq!(awaited(evidence, 100, &view, CheckScope::Unchecked), None);
+    assert_eq!(
+        awaited(evidence, 100, &view, ConfirmationScope::NotAsked),
+        None
+    );
     assert_eq!(evidence.next_review(), Some(at(300)));
-    assert_eq!(awaited(evidence, 300, &view, CheckScope::All), Some(1));
+    assert_eq!(
+        awaited(evidence, 300, &view, ConfirmationScope::All),
+        Some(1)
+    );
 }
 
 #[test]
-fn review_after_a_failed_check_comes_before_the_deadline() {
-    let mut evidence = holding(grant());
-    evidence.hold(NOW, BATCH, yes(set(2, 200)));
-    evidence.on_checked(NOW, &partial(100), BATCH, confirmed_by("a:1"));
+fn review_after_a_failed_confirmation_comes_before_the_deadline() {
+    let mut evidence = deferring(grant());
+    evidence.defer(NOW, BATCH, yes(set(2, 200)));
+    evidence.on_confirmation(NOW, &partial(100), BATCH, confirmed_by("a:1"));
     evidence.take_counted(NOW, &partial(100));
 
     assert_eq!(evidence.next_review(), Some(at(160)));
 }
 
 #[test]
-fn check_that_a_left_out_replica_has_ended_is_repeated_at_once_for_both() {
+fn confirmation_that_a_left_out_replica_has_ended_is_repeated_at_once_for_both() {
     let view = view_with(100, Link::DownTooLong);
-    let checked = Checked {
+    let confirmation = ReplicaConfirmation {
         behind: vec!["a:1".into()],
         ..confirmed_by("b:1")
     };
-    let evidence = &mut holding(grant());
-    evidence.on_checked(NOW, &view, BATCH, checked);
+    let evidence = &mut deferring(grant());
+    evidence.on_confirmation(NOW, &view, BATCH, confirmation);
 
     assert_eq!(evidence.next_review(), Some(NOW));
-    assert_eq!(awaited(evidence, 100, &view, CheckScope::All), Some(2));
+    assert_eq!(
+        awaited(evidence, 100, &view, ConfirmationScope::All),
+        Some(2)
+    );
 }
 
 #[test]
@@ -405,10 +426,10 @@ fn sentinels_are_asked_for_uncovered_replies_and_less_often_while_one_is_missing
 }
 
 #[test]
-fn reply_expires_near_its_deadline_unless_its_first_check_may_still_come() {
+fn reply_expires_near_its_deadline_unless_its_first_confirmation_may_still_come() {
     let view = partial(100);
     for (now, current, expected) in [(959, 3, 0), (960, 3, 1), (960, 2, 0)] {
-        let mut evidence = holding(grant());
+        let mut evidence = deferring(grant());
         evidence.take_counted(NOW, &view);
 
         let review = evidence.review(at(now), &view, Some(current)).unwrap();
@@ -420,16 +441,16 @@ fn reply_expires_near_its_deadline_unless_its_first_check_may_still_come() {
 fn expired_reply_names_the_missing_evidence_and_a_release_is_repeated() {
     let view = partial(100);
     for (request, is_repeated) in [(grant(), false), (delete(1, 1_000), true)] {
-        let mut evidence = holding(request);
-        evidence.on_checked(NOW, &view, BATCH, confirmed_by("a:1"));
+        let mut evidence = deferring(request);
+        evidence.on_confirmation(NOW, &view, BATCH, confirmed_by("a:1"));
         evidence.take_counted(NOW, &view);
 
         let review = evidence.review(at(960), &view, Some(2)).unwrap();
         let expired = &review.expired[0];
         assert_eq!(expired.repetition.is_some(), is_repeated);
 
-        let Err(Fault::Unknown(cause)) = expired.answer.reply() else {
-            panic!("{:?}", expired.answer.reply());
+        let Err(Fault::Unknown(cause)) = expired.ended.reply() else {
+            panic!("{:?}", expired.ended.reply());
         };
         let names = "no report from sentinel s:3, and no confirmation from replica b:1;";
         assert_eq!(cause.problem(), Problem::Unconfirmed);
@@ -448,25 +469,25 @@ fn expired_reply_names_only_sentinels_whose_reports_do_not_cover_it() {
         (partial(99), "from sentinels s:1, s:2, s:3,"),
         (unnamed, "from a sentinel,"),
     ] {
-        let held = HeldReply::new(NOW, BATCH, yes(grant()));
-        let fault = held.expire(&view).answer.reply().clone().unwrap_err();
+        let deferred = DeferredReply::new(NOW, BATCH, yes(grant()));
+        let fault = deferred.expire(&view).ended.reply().clone().unwrap_err();
         assert!(fault.cause().to_string().contains(names), "{fault:?}");
     }
 }
 
 #[test]
 fn release_that_has_removed_no_key_is_not_repeated() {
-    let answer = Entry::new(RequestId(1), delete(1, 1_000), Some(())).answer(Ok(Reply::Int(0)));
-    let expired = HeldReply::new(NOW, BATCH, answer).expire(&partial(100));
+    let ended = Entry::new(RequestId(1), delete(1, 1_000), Some(())).end_try(Ok(Reply::Int(0)));
+    let expired = DeferredReply::new(NOW, BATCH, ended).expire(&partial(100));
     assert!(expired.repetition.is_none());
 }
 
 #[test]
-fn repeated_release_is_held_for_a_second_even_after_its_deadline() {
+fn repeated_release_is_deferred_for_a_second_even_after_its_deadline() {
     let view = partial(100);
     for (now, expected) in [(1_059, 0), (1_060, 1)] {
         let mut evidence = Evidence::new();
-        evidence.hold(NOW, BATCH, repeated_release());
+        evidence.defer(NOW, BATCH, repeated_release());
         evidence.take_counted(NOW, &view);
 
         let review = evidence.review(at(now), &view, None).unwrap();
@@ -477,7 +498,7 @@ fn repeated_release_is_held_for_a_second_even_after_its_deadline() {
 #[test]
 fn reply_does_not_expire_while_it_waits_for_reports_alone() {
     let forbidden = View {
-        fallback: Fallback::Forbidden,
+        replicas: KnownReplicas::Forbidden,
         ..partial(99)
     };
     let distant = View {
@@ -485,7 +506,7 @@ fn reply_does_not_expire_while_it_waits_for_reports_alone() {
         ..complete(99)
     };
     for (view, is_sentinel_late) in [(forbidden, true), (distant, false)] {
-        let mut evidence = holding(grant());
+        let mut evidence = deferring(grant());
         evidence.take_counted(NOW, &partial(99));
 
         let review = evidence.review(at(990), &view, None).unwrap();
@@ -497,7 +518,7 @@ fn reply_does_not_expire_while_it_waits_for_reports_alone() {
 #[test]
 fn review_is_due_when_a_sentinel_becomes_late_and_every_20_ms_from_then_on() {
     let view = complete(99);
-    let mut evidence = holding(grant());
+    let mut evidence = deferring(grant());
     evidence.take_counted(NOW, &view);
 
     for due in [130, 150, 170] {
@@ -510,7 +531,7 @@ fn review_is_due_when_a_sentinel_becomes_late_and_every_20_ms_from_then_on() {
 
 #[test]
 fn planned_review_is_brought_forward_but_never_postponed() {
-    let mut evidence = holding(grant());
+    let mut evidence = deferring(grant());
     for (now, view, due) in [
         (100, complete(99), 130),
         (105, partial(99), 125),
@@ -522,54 +543,54 @@ fn planned_review_is_brought_forward_but_never_postponed() {
 }
 
 #[test]
-fn check_is_repeated_at_once_only_after_a_first_failure_with_a_left_out_replica() {
+fn confirmation_is_repeated_at_once_only_after_a_first_failure_with_a_left_out_replica() {
     let view = view_with(100, Link::DownTooLong);
-    for (checks, is_at_once) in [
+    for (queries, is_at_once) in [
         (&["b:1"][..], true),
         (&[BOTH], false),
         (&[""], false),
         (&["", "b:1"], false),
     ] {
-        let mut evidence = holding(grant());
-        for names in checks {
-            evidence.on_checked(NOW, &view, BATCH, confirmed_by(names));
+        let mut evidence = deferring(grant());
+        for names in queries {
+            evidence.on_confirmation(NOW, &view, BATCH, confirmed_by(names));
         }
-        assert_eq!(evidence.next_review().is_some(), is_at_once, "{checks:?}");
+        assert_eq!(evidence.next_review().is_some(), is_at_once, "{queries:?}");
     }
 }
 
 #[test]
-fn check_reports_an_unseen_replica_that_is_online() {
+fn confirmation_reports_an_unseen_replica_that_is_online() {
     let rule = &mut ReplicaRule::default();
     update(rule, 2, 50, Link::DownTooLong);
     let view = View {
-        fallback: Fallback::Replicas(update(rule, 0, 50, Link::DownTooLong)),
+        replicas: KnownReplicas::Listed(update(rule, 0, 50, Link::DownTooLong)),
         ..partial(100)
     };
-    let behind = Checked {
+    let behind = ReplicaConfirmation {
         behind: vec!["b:1".into()],
         ..confirmed_by("a:1")
     };
 
-    for (checked, seen_again) in [
+    for (confirmation, seen_again) in [
         (confirmed_by(BOTH), "b:1"),
         (behind, "b:1"),
         (confirmed_by("a:1"), ""),
     ] {
-        let findings = holding(grant()).on_checked(NOW, &view, BATCH, checked);
+        let findings = deferring(grant()).on_confirmation(NOW, &view, BATCH, confirmation);
         assert_eq!(findings.seen_again.join(" "), seen_again);
     }
 }
 
 #[test]
-fn evidence_counts_as_missing_for_a_span_after_the_last_failed_check() {
+fn evidence_counts_as_missing_for_a_span_after_the_last_failed_confirmation() {
     let view = partial(100);
-    let evidence = &mut holding(grant());
-    evidence.on_checked(NOW, &view, BATCH, confirmed_by(BOTH));
+    let evidence = &mut deferring(grant());
+    evidence.on_confirmation(NOW, &view, BATCH, confirmed_by(BOTH));
     assert!(!was_missing(evidence, 100));
 
     for now in [200, 400, 300] {
-        evidence.on_checked(at(now), &view, BATCH, confirmed_by("a:1"));
+        evidence.on_confirmation(at(now), &view, BATCH, confirmed_by("a:1"));
     }
     assert!(was_missing(evidence, 1_400));
     assert!(!was_missing(evidence, 1_401));
@@ -578,7 +599,7 @@ fn evidence_counts_as_missing_for_a_span_after_the_last_failed_check() {
 #[test]
 fn evidence_counts_as_missing_once_a_reply_has_expired() {
     let view = partial(100);
-    let evidence = &mut holding(grant());
+    let evidence = &mut deferring(grant());
 
     for (now, expected) in [(500, false), (960, true)] {
         evidence.take_counted(NOW, &view);
@@ -588,8 +609,8 @@ fn evidence_counts_as_missing_once_a_reply_has_expired() {
 }
 
 #[test]
-fn evidence_counts_as_missing_while_a_check_takes_over_half_of_the_span() {
-    let evidence = holding(grant());
+fn evidence_counts_as_missing_while_a_confirmation_takes_over_half_of_the_span() {
+    let evidence = deferring(grant());
     for (now, expected) in [(599, false), (600, false), (601, true)] {
         let was_missing = evidence.was_missing(at(now), Duration::from_secs(1), Some(NOW));
         assert_eq!(was_missing, expected, "{now}");
@@ -599,8 +620,8 @@ fn evidence_counts_as_missing_while_a_check_takes_over_half_of_the_span() {
 #[test]
 fn cancelled_call_takes_out_only_its_own_reply() {
     let mut evidence = Evidence::new();
-    evidence.hold(NOW, batch(1, 1), repeated_release());
-    evidence.hold(NOW, batch(2, 1), yes(grant()));
+    evidence.defer(NOW, batch(1, 1), repeated_release());
+    evidence.defer(NOW, batch(2, 1), yes(grant()));
 
     assert!(evidence.remove(RequestId(2)).is_none());
     assert_eq!(evidence.remove(RequestId(1)).unwrap().generation(), 2);
@@ -609,19 +630,19 @@ fn cancelled_call_takes_out_only_its_own_reply() {
 }
 
 #[test]
-fn connection_is_needed_while_one_of_its_replies_is_held() {
-    let mut evidence = holding(grant());
-    evidence.hold(NOW, batch(3, 1), yes(grant()));
+fn connection_is_needed_while_one_of_its_replies_is_deferred() {
+    let mut evidence = deferring(grant());
+    evidence.defer(NOW, batch(3, 1), yes(grant()));
 
     for generation in 1..=3 {
-        assert_eq!(evidence.holds_from(generation), generation >= 2);
+        assert_eq!(evidence.has_reply_from(generation), generation >= 2);
     }
 }
 
 #[test]
-fn replies_and_checks_of_a_former_primary_do_not_affect_the_next() {
-    let evidence = &mut holding(grant());
-    evidence.on_checked(NOW, &partial(99), BATCH, confirmed_by("a:1"));
+fn replies_and_confirmations_of_a_former_primary_do_not_affect_the_next() {
+    let evidence = &mut deferring(grant());
+    evidence.on_confirmation(NOW, &partial(99), BATCH, confirmed_by("a:1"));
     evidence.take_counted(NOW, &partial(99));
 
     assert_eq!(evidence.take_all().len(), 1);
@@ -629,10 +650,13 @@ fn replies_and_checks_of_a_former_primary_do_not_affect_the_next() {
     assert_eq!(evidence.next_review(), None);
     assert!(!was_missing(evidence, 100));
 
-    evidence.hold(at(500), BATCH, yes(grant()));
-    assert_eq!(awaited(evidence, 529, &complete(99), CheckScope::All), None);
+    evidence.defer(at(500), BATCH, yes(grant()));
     assert_eq!(
-        awaited(evidence, 530, &complete(99), CheckScope::All),
+        awaited(evidence, 529, &complete(99), ConfirmationScope::All),
+        None
+    );
+    assert_eq!(
+        awaited(evidence, 530, &complete(99), ConfirmationScope::All),
         Some(2)
     );
 }

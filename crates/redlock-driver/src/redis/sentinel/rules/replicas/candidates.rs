@@ -15,7 +15,7 @@ pub(super) struct CandidateReplica {
     /// The names by which sentinels list it. There is at least one.
     pub(super) names: Vec<Arc<str>>,
     pub(super) grants: LeftOut,
-    pub(super) renewals: LeftOut,
+    pub(super) non_grants: LeftOut,
     /// It has the priority 0 and is in sync, so it also confirms writes of which it is left out.
     pub(super) confirms_with_priority_0: bool,
 }
@@ -41,8 +41,8 @@ pub(crate) struct Write {
 pub(crate) enum WriteKind {
     /// It grants a lease or adds an item.
     Grant,
-    /// It extends or releases a lease. Reads count as this kind too.
-    Renewal,
+    /// It extends or releases a lease, or reads. More replicas may be left out of it.
+    NonGrant,
 }
 
 impl Write {
@@ -76,7 +76,7 @@ impl Candidates {
 
     /// Returns whether any replica is left out of any write.
     pub(crate) fn leaves_out_any(&self) -> bool {
-        self.0.iter().any(|it| it.renewals != LeftOut::No)
+        self.0.iter().any(|it| it.non_grants != LeftOut::No)
     }
 
     /// Returns whether the replica with this address is left out only until it is seen again.
@@ -145,7 +145,7 @@ impl CandidateReplica {
     fn must_confirm(&self, write: Write) -> bool {
         let left_out = match write.kind {
             WriteKind::Grant => self.grants,
-            WriteKind::Renewal => self.renewals,
+            WriteKind::NonGrant => self.non_grants,
         };
 
         match left_out {
@@ -198,7 +198,7 @@ mod tests {
         CandidateReplica {
             names: names(aliases, '='),
             grants: left_out,
-            renewals: left_out,
+            non_grants: left_out,
             confirms_with_priority_0: false,
         }
     }

@@ -74,8 +74,8 @@ impl ListedReplica {
         let is_out_of_sync = match self.link.sync_state(is_other_server) {
             SyncState::InSync => false,
             // If the replica has caught up, it can be promoted. So a grant waits for it to confirm.
-            // A renewal does not, or each full resync would make all held leases expire.
-            SyncState::MayHaveCaughtUp => kind == WriteKind::Renewal,
+            // Other writes do not, or each full resync would make all held leases expire.
+            SyncState::MayHaveCaughtUp => kind == WriteKind::NonGrant,
             SyncState::OutOfSync => true,
         };
         if is_out_of_sync || self.has_priority_0 {

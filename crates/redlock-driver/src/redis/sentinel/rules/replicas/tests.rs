@@ -73,7 +73,7 @@ impl Deployment {
         let candidates = self.update(states);
         let is_out = |kind| candidates.leaves_out(Write::covered_by_reports(kind), &"r:1".into());
 
-        match (is_out(WriteKind::Grant), is_out(WriteKind::Renewal)) {
+        match (is_out(WriteKind::Grant), is_out(WriteKind::NonGrant)) {
             (false, false) => Always,
             (false, true) => ForGrants,
             (true, true) => Never,
@@ -278,7 +278,7 @@ fn replica_with_two_names_is_seen_again_under_either() {
 #[test]
 fn renewal_needs_no_further_report_of_an_unseen_replica() {
     let candidates = Deployment::new().update("silent silent");
-    let needed = [WriteKind::Renewal, WriteKind::Grant].map(|kind| {
+    let needed = [WriteKind::NonGrant, WriteKind::Grant].map(|kind| {
         candidates.needed(Write {
             kind,
             reply_read_at: at(9_000),

@@ -1,8 +1,8 @@
 //! Asks which replicas have all that a connection has written: `WAIT` counts them, and `ROLE` names
 //! them.
 //!
-//! A check blocks its connection for a round trip to the replicas. So further requests wait for its
-//! end and share the next one, unless they fill a batch.
+//! The query blocks its connection for a round trip to the replicas. So further requests wait for
+//! its end and share the next one, unless they fill a batch.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use redlock_core::{Cause, Reply};
 use crate::redis::codec::{self, PackedPipeline, address_name, is_refusal};
 use crate::request::script_fault;
 
-/// The arguments of a check's `WAIT`.
+/// A `WAIT` with these arguments and a `ROLE`, at the end of a batch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ReplicaCheck {
+pub(crate) struct ConfirmationQuery {
     pub(crate) replicas: usize,
     pub(crate) timeout: Duration,
 }
 
-/// The result of a check.
+/// The reply to a [`ConfirmationQuery`].
 #[derive(Debug, Default)]
-pub(crate) struct Checked {
+pub(crate) struct ReplicaConfirmation {
     /// The addresses of the replicas that have confirmed.
     pub(crate) confirming: Arc<[Arc<str>]>,
     /// Those of the other replicas that are online.
@@ -39,7 +39,7 @@ struct OnlineReplica {
     offset: u64,
 }
 
-impl ReplicaCheck {
+impl ConfirmationQuery {
     /// Appends `WAIT` and `ROLE`.
     pub(super) fn pack(self, out: &mut PackedPipeline) {
         let replicas = self.replicas.to_string();
@@ -51,7 +51,7 @@ impl ReplicaCheck {
     }
 }
 
-impl Checked {
+impl ReplicaConfirmation {
     /// Takes the last two replies of a batch. After an unexpected one, no replica has confirmed.
     pub(super) fn read(values: &mut Vec<Value>) -> Self {
         let Some(role) = values.pop() else {

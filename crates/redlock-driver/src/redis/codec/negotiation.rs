@@ -2,7 +2,7 @@
 //!
 //! A lease that cannot be released must not be acquired. So until the server has accepted a syntax
 //! that releases, a plain acquire ([`SET`]) is a *first acquire*, and is sent as a script. If that
-//! is rejected, a *check* sends the delete of its token in other syntaxes. If one works, `SET NX`
+//! is rejected, the delete of its token is sent in other syntaxes. If one works, `SET NX`
 //! follows.
 //!
 //! A *syntax* is one way to write a request: as a plain command, or as a script by its *text*
@@ -24,8 +24,8 @@ use crate::request::{Request, Role, script_fault};
 /// server rejects them. It knows no connection: the caller sends [`pack`](Self::pack) and passes
 /// the reply to [`on_reply`](Self::on_reply).
 #[derive(Debug)]
-pub(crate) struct SyntaxFallback {
-    step: FallbackStep,
+pub(crate) struct SyntaxNegotiation {
+    step: NegotiationStep,
     /// The syntaxes that were sent, or must not be.
     tried: SyntaxSet,
     /// It was sent by its digest behind the text of another request. That is tried once.
@@ -42,14 +42,14 @@ struct Rejected {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum FallbackStep {
+enum NegotiationStep {
     /// Send the command in this syntax.
     Send(Syntax),
     /// Ask whether the server has `DELIFEQ`, and so survives [`Syntax::SetIfEq`].
-    Probe,
+    AskDelIfEq,
     /// Before an acquire, send the delete of its token in this syntax: it shows whether the lease
     /// could be released.
-    Check(Syntax),
+    DeleteFirst(Syntax),
     /// Ask for the role of a server that takes no syntax.
     Role,
 }
@@ -63,23 +63,23 @@ pub(crate) enum Next {
     Again(Fault),
 }
 
-impl SyntaxFallback {
+impl SyntaxNegotiation {
     /// Begins with the most promising syntax, or with the script if the request is a first acquire.
     #[inline]
     pub(crate) fn new(capabilities: &Capabilities, request: &Request) -> Self {
-        let mut fallback = Self {
-            step: FallbackStep::Send(Syntax::Eval),
+        let mut negotiation = Self {
+            step: NegotiationStep::Send(Syntax::Eval),
             tried: SyntaxSet::EMPTY,
             has_followed_text: false,
             rejected: None,
         };
 
         if *request.description != SET {
-            fallback.advance(capabilities, request);
+            negotiation.advance(capabilities, request);
         } else if capabilities.can_release() {
-            fallback.step = FallbackStep::Send(Syntax::SetNx);
+            negotiation.step = NegotiationStep::Send(Syntax::SetNx);
         }
-        fallback
+        negotiation
     }
 
     /// Lets the calls of a queue's script share one text. Call it before the request is packed.
@@ -89,7 +89,7 @@ impl SyntaxFallback {
     /// connection and after `NOSCRIPT`.
     #[inline]
     pub(crate) fn share_text(&mut self, capabilities: &mut Capabilities, request: &Request) {
-        if self.step != FallbackStep::Send(Syntax::Eval) || !request.description.is_of_queue() {
+        if self.step != NegotiationStep::Send(Syntax::Eval) || !request.description.is_of_queue() {
             return;
         }
 
@@ -102,7 +102,7 @@ impl SyntaxFallback {
 
         // After `NOSCRIPT`, another call may have sent the text again already.
         if may_retry_digest && capabilities.has_script(request.description) {
-            self.step = FallbackStep::Send(Syntax::EvalSha);
+            self.step = NegotiationStep::Send(Syntax::EvalSha);
             self.has_followed_text = true;
         } else {
             capabilities.expect_script(request.description);
@@ -116,7 +116,7 @@ impl SyntaxFallback {
         others: impl Iterator<Item = &'a Request> + Clone,
         out: &mut PackedPipeline,
     ) {
-        let syntax = if let FallbackStep::Send(syntax) = self.step {
+        let syntax = if let NegotiationStep::Send(syntax) = self.step {
             syntax
         } else {
             Syntax::Eval
@@ -127,10 +127,10 @@ impl SyntaxFallback {
     /// Appends the command to send next.
     pub(crate) fn pack(&self, request: &Request, out: &mut PackedPipeline) {
         match self.step {
-            FallbackStep::Send(syntax) => encode(request, syntax, out),
-            FallbackStep::Probe => out.push([b"DELIFEQ"], 0),
-            FallbackStep::Role => out.push([b"ROLE"], 0),
-            FallbackStep::Check(syntax) => encode(&request.to_delete(), syntax, out),
+            NegotiationStep::Send(syntax) => encode(request, syntax, out),
+            NegotiationStep::AskDelIfEq => out.push([b"DELIFEQ"], 0),
+            NegotiationStep::Role => out.push([b"ROLE"], 0),
+            NegotiationStep::DeleteFirst(syntax) => encode(&request.to_delete(), syntax, out),
         }
     }
 
@@ -145,16 +145,16 @@ impl SyntaxFallback {
         reply: Result<Reply, Fault>,
     ) -> Next {
         match self.step {
-            FallbackStep::Send(syntax @ Syntax::Eval) | FallbackStep::Check(syntax)
+            NegotiationStep::Send(syntax @ Syntax::Eval) | NegotiationStep::DeleteFirst(syntax)
                 if *request.description == SET =>
             {
                 self.on_first_acquire(capabilities, request, syntax, may_resend, reply)
             }
-            FallbackStep::Send(syntax) | FallbackStep::Check(syntax) => {
+            NegotiationStep::Send(syntax) | NegotiationStep::DeleteFirst(syntax) => {
                 self.on_command_reply(capabilities, request, syntax, may_resend, reply)
             }
-            FallbackStep::Probe => self.on_probe_reply(capabilities, request, reply),
-            FallbackStep::Role => self.on_role_reply(request, reply),
+            NegotiationStep::AskDelIfEq => self.on_delifeq_reply(capabilities, request, reply),
+            NegotiationStep::Role => self.on_role_reply(request, reply),
         }
     }
 
@@ -213,26 +213,26 @@ impl SyntaxFallback {
 
         // After `NOSCRIPT` the server takes scripts and only lacks this one, so its text is next.
         if needs_text && !self.tried.contains(Syntax::Eval) {
-            self.step = FallbackStep::Send(Syntax::Eval);
+            self.step = NegotiationStep::Send(Syntax::Eval);
             return Next::Again(fault);
         }
         self.next_or_rejected(capabilities, request, fault)
     }
 
-    /// Takes the reply to [`FallbackStep::Probe`], and chooses the next syntax.
-    fn on_probe_reply(
+    /// Takes the reply to [`NegotiationStep::AskDelIfEq`], and chooses the next syntax.
+    fn on_delifeq_reply(
         &mut self,
         capabilities: &mut Capabilities,
         request: &Request,
         reply: Result<Reply, Fault>,
     ) -> Next {
-        // If the probe has no reply, its fault is the result, so that the node repeats a release.
+        // If `DELIFEQ` has no reply, its fault is the result, so that the node repeats a release.
         // The rejection of an earlier syntax would count as the final reply.
         if reply.is_err() {
             return Next::Done(reply);
         }
 
-        capabilities.learn_from_probe(&reply);
+        capabilities.learn_from_delifeq(&reply);
         if capabilities.has_delifeq() != Some(true) {
             self.tried.insert(Syntax::SetIfEq);
         }
@@ -249,7 +249,7 @@ impl SyntaxFallback {
         }
     }
 
-    /// Takes the reply to the script of a first acquire, or to one of its checks.
+    /// Takes the reply to the script of a first acquire, or to a delete before its `SET NX`.
     fn on_first_acquire(
         &mut self,
         capabilities: &mut Capabilities,
@@ -258,29 +258,29 @@ impl SyntaxFallback {
         may_resend: impl FnOnce() -> bool,
         mut reply: Result<Reply, Fault>,
     ) -> Next {
-        let is_check = self.step == FallbackStep::Check(syntax);
-        let sent = if is_check { &DELETE } else { &SET };
+        let is_delete = self.step == NegotiationStep::DeleteFirst(syntax);
+        let sent = if is_delete { &DELETE } else { &SET };
         let rejection = first_acquire_rejection(&reply);
         capabilities.learn(sent, syntax, &reply, rejection);
         hide_token(&mut reply, request);
 
         match (rejection, reply) {
             (Some(rejection), Ok(reply)) => {
-                // The checks skip the syntaxes in `tried`. After an unclear error of the acquire's
+                // The deletes skip the syntaxes in `tried`. After an unclear error of the acquire's
                 // script, the delete's script may still work, so that syntax is not added.
-                if is_check || rejection != Rejection::Unclear {
+                if is_delete || rejection != Rejection::Unclear {
                     self.tried.insert(syntax);
                 }
-                self.next_check(
+                self.next_delete(
                     capabilities,
                     request,
                     may_resend,
                     Rejected { rejection, reply },
                 )
             }
-            // The check has worked, so the lease could be released.
-            (None, Ok(Reply::Int(_))) if is_check => {
-                self.step = FallbackStep::Send(Syntax::SetNx);
+            // The delete has worked, so the lease could be released.
+            (None, Ok(Reply::Int(_))) if is_delete => {
+                self.step = NegotiationStep::Send(Syntax::SetNx);
                 if may_resend() {
                     Next::Again(NOT_EXECUTED)
                 } else {
@@ -293,8 +293,8 @@ impl SyntaxFallback {
         }
     }
 
-    /// Goes on to a check in the next syntax of a delete, or gives up if there is none.
-    fn next_check(
+    /// Goes on to the next syntax of the delete before an acquire, or gives up if there is none.
+    fn next_delete(
         &mut self,
         capabilities: &Capabilities,
         request: &Request,
@@ -308,7 +308,7 @@ impl SyntaxFallback {
         if let Some(syntax) = capabilities.best(&DELETE, self.tried)
             && may_resend()
         {
-            self.step = FallbackStep::Check(syntax);
+            self.step = NegotiationStep::DeleteFirst(syntax);
             return Next::Again(first.fault());
         }
         self.give_up(request, NOT_EXECUTED)
@@ -324,8 +324,8 @@ impl SyntaxFallback {
         // An extension or a release follows an acquire, which a sentinel would have failed.
         let may_be_first = matches!(request.role, Role::Acquire | Role::Other);
         let may_be_sentinel = may_be_first && rejected.is_unknown_eval();
-        if may_be_sentinel && self.step != FallbackStep::Role {
-            self.step = FallbackStep::Role;
+        if may_be_sentinel && self.step != NegotiationStep::Role {
+            self.step = NegotiationStep::Role;
             return Next::Again(fault);
         }
 
@@ -372,8 +372,10 @@ impl SyntaxFallback {
             self.tried.insert(Syntax::SetIfEq);
         }
         self.step = match capabilities.best(request.description, self.tried) {
-            Some(Syntax::SetIfEq) if capabilities.has_delifeq().is_none() => FallbackStep::Probe,
-            Some(syntax) => FallbackStep::Send(syntax),
+            Some(Syntax::SetIfEq) if capabilities.has_delifeq().is_none() => {
+                NegotiationStep::AskDelIfEq
+            }
+            Some(syntax) => NegotiationStep::Send(syntax),
             None => return false,
         };
         true
@@ -408,7 +410,7 @@ fn is_missing_script(reply: &Reply) -> bool {
     matches!(reply, Reply::Error(error) if ErrorClass::of(error.code()) == ErrorClass::NoScript)
 }
 
-/// Returns whether, and how, the reply to a first acquire or to its check rejects the syntax.
+/// Returns whether, and how, the reply to a first acquire or to its delete rejects the syntax.
 fn first_acquire_rejection(reply: &Result<Reply, Fault>) -> Option<Rejection> {
     let Ok(Reply::Error(error)) = reply else {
         return None;
@@ -421,7 +423,7 @@ fn first_acquire_rejection(reply: &Result<Reply, Fault>) -> Option<Rejection> {
     }
 
     // After an unknown error the key may be set. Another try is as safe as that of a release,
-    // because the check that comes first deletes the key.
+    // because the delete that comes first deletes the key.
     Rejection::of(Role::Release, reply)
 }
 
@@ -436,5 +438,5 @@ fn hide_token(reply: &mut Result<Reply, Fault>, request: &Request) {
 }
 
 #[cfg(test)]
-#[path = "syntax_fallback_tests.rs"]
+#[path = "negotiation_tests.rs"]
 mod tests;

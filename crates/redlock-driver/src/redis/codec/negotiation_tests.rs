@@ -22,7 +22,7 @@ fn play(
     command: &Request,
     replies: &[Result<Reply, Fault>],
 ) -> (Vec<String>, Option<Result<Reply, Fault>>) {
-    let mut syntax = SyntaxFallback::new(capabilities, command);
+    let mut syntax = SyntaxNegotiation::new(capabilities, command);
     let mut sent = Vec::new();
     for reply in replies {
         sent.push(packed_words(|out| syntax.pack(command, out)).remove(0));
@@ -35,7 +35,7 @@ fn play(
 }
 
 #[test]
-fn unknown_reply_to_a_probe_ends_the_fallback() {
+fn unknown_reply_to_delifeq_ends_the_negotiation() {
     let forbidden = error("NOPERM", "no right to run 'eval'");
     let nonsense = [
         Ok(Reply::Nil),
@@ -57,7 +57,7 @@ fn unknown_reply_to_a_probe_ends_the_fallback() {
 }
 
 #[test]
-fn probe_without_a_reply_is_no_rejection() {
+fn delifeq_without_a_reply_is_no_rejection() {
     let replies = [error("NOPERM", "no right to run 'eval'"), broken()];
     let (sent, outcome) = play(&mut Capabilities::default(), &extend(1, 10), &replies);
     assert_eq!(sent, ["EVAL", "DELIFEQ"]);
@@ -235,9 +235,9 @@ fn missing_script_is_sent_in_full() {
 }
 
 #[test]
-fn reply_to_the_check_is_not_taken_for_that_of_the_acquire() {
+fn reply_to_the_delete_is_not_taken_for_that_of_the_acquire() {
     let (capabilities, acquire) = (&mut Capabilities::default(), set(1, 10));
-    let mut syntax = SyntaxFallback::new(capabilities, &acquire);
+    let mut syntax = SyntaxNegotiation::new(capabilities, &acquire);
     syntax.on_reply(capabilities, &acquire, || true, unknown_command());
     let next = syntax.on_reply(capabilities, &acquire, || false, Ok(Reply::Int(0)));
     assert!(
@@ -247,7 +247,7 @@ fn reply_to_the_check_is_not_taken_for_that_of_the_acquire() {
 }
 
 #[test]
-fn broken_connection_ends_the_fallback() {
+fn broken_connection_ends_the_negotiation() {
     let (sent, outcome) = play(
         &mut Capabilities::default(),
         &delete(1, 10),

@@ -1,46 +1,42 @@
 //! Keeps one reply that lacks evidence, with the replicas that have confirmed its write.
-//!
-//! A *check* is a `WAIT` and a `ROLE` at the end of a batch, which name those replicas.
-//!
-//! A *grant* gives a lease or adds an item. All other requests count as *renewals*, which may need
-//! fewer replicas.
 
 use std::sync::Arc;
 
 use redlock_core::{Cause, CauseKind, Fault, Instant, Problem};
 
 use super::wait_timeout::MAX_WAIT;
-use crate::redis::rules::pipeline::{Answer, BatchId, Entry};
+use crate::redis::rules::pipeline::{BatchId, EndedTry, Entry};
 use crate::redis::sentinel::rules::replicas::{Write, WriteKind};
 use crate::redis::sentinel::rules::{View, reset_advice};
 use crate::request::Role;
 
-/// A reply that is held back.
-pub(crate) struct HeldReply<S> {
+/// A reply that is deferred.
+pub(crate) struct DeferredReply<S> {
     write: Write,
     batch: BatchId,
-    /// The replicas that have confirmed it in its last check. `None` before its first check.
+    /// The replicas that have confirmed it in its last confirmation query. `None` before its first
+    /// confirmation query.
     confirming: Option<Arc<[Arc<str>]>>,
-    answer: Answer<S>,
+    ended: EndedTry<S>,
 }
 
 /// A request whose reply has had no evidence in time.
 pub(crate) struct ExpiredReply<S> {
     /// Has a fault in place of the reply.
-    pub(crate) answer: Answer<S>,
+    pub(crate) ended: EndedTry<S>,
     /// A copy to send again, if it is a release that a failover may undo.
     pub(crate) repetition: Option<Entry<S>>,
 }
 
-impl<S> HeldReply<S> {
-    /// Holds a reply that was read at `now`.
-    pub(super) const fn new(now: Instant, batch: BatchId, answer: Answer<S>) -> Self {
-        let request = &answer.entry().request;
+impl<S> DeferredReply<S> {
+    /// Defers a reply that was read at `now`.
+    pub(super) const fn new(now: Instant, batch: BatchId, ended: EndedTry<S>) -> Self {
+        let request = &ended.entry().request;
         let kind = match request.role {
             Role::Acquire => WriteKind::Grant,
             // Such a script adds an item to a queue, for example.
             Role::Other if request.description.is_replicated => WriteKind::Grant,
-            Role::Other | Role::Extend | Role::Release => WriteKind::Renewal,
+            Role::Other | Role::Extend | Role::Release => WriteKind::NonGrant,
         };
 
         Self {
@@ -50,7 +46,7 @@ impl<S> HeldReply<S> {
             },
             batch,
             confirming: None,
-            answer,
+            ended,
         }
     }
 
@@ -58,12 +54,12 @@ impl<S> HeldReply<S> {
         self.write.reply_read_at
     }
 
-    pub(crate) fn into_answer(self) -> Answer<S> {
-        self.answer
+    pub(crate) fn into_ended_try(self) -> EndedTry<S> {
+        self.ended
     }
 
     pub(super) const fn entry(&self) -> &Entry<S> {
-        self.answer.entry()
+        self.ended.entry()
     }
 
     /// Returns the generation of its connection.
@@ -71,17 +67,17 @@ impl<S> HeldReply<S> {
         self.batch.generation
     }
 
-    /// Returns whether the check at the end of this batch says anything about the reply. A `WAIT`
-    /// confirms only what its own connection has written before it.
-    pub(super) const fn is_checked_by(&self, batch: BatchId) -> bool {
+    /// Returns whether the confirmation query at the end of this batch says anything about the
+    /// reply. A `WAIT` confirms only what its own connection has written before it.
+    pub(super) const fn is_written_by_end_of(&self, batch: BatchId) -> bool {
         self.batch.generation == batch.generation && self.batch.number <= batch.number
     }
 
-    pub(super) fn on_checked(&mut self, confirming: Arc<[Arc<str>]>) {
+    pub(super) fn on_confirmation(&mut self, confirming: Arc<[Arc<str>]>) {
         self.confirming = Some(confirming);
     }
 
-    pub(super) const fn has_had_check(&self) -> bool {
+    pub(super) const fn were_replicas_asked(&self) -> bool {
         self.confirming.is_some()
     }
 
@@ -103,7 +99,7 @@ impl<S> HeldReply<S> {
         }
     }
 
-    /// Returns until when the reply may be held.
+    /// Returns until when the reply may be deferred.
     pub(super) const fn deadline(&self) -> Instant {
         if self.entry().sink.is_some() {
             self.entry().request.deadline
@@ -117,12 +113,12 @@ impl<S> HeldReply<S> {
     pub(super) fn expire(self, view: &View) -> ExpiredReply<S> {
         // The promoted replica may have the key. A release that is pending makes `close` wait for
         // the new primary.
-        let must_repeat = self.entry().is_open_release() && self.answer.may_have_removed_key();
+        let must_repeat = self.entry().is_open_release() && self.ended.may_have_removed_key();
 
         let cause = self.explain(view);
-        let mut answer = self.answer.replace(Fault::Unknown(cause));
-        let repetition = must_repeat.then(|| answer.copy_unconfirmed());
-        ExpiredReply { answer, repetition }
+        let mut ended = self.ended.replace(Fault::Unknown(cause));
+        let repetition = must_repeat.then(|| ended.copy_unconfirmed());
+        ExpiredReply { ended, repetition }
     }
 
     /// Says which sentinels and replicas have not given their evidence.
