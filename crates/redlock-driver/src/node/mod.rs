@@ -257,8 +257,10 @@ impl Node {
     /// Returns the releases that have no final reply. Unless the node is a Redis server, it knows
     /// only the leftover ones.
     pub(crate) fn open_releases(&self) -> OpenReleases {
-        let (Some(backend), Some(leftovers)) = (self.peek_backend(), self.leftover_releases())
-        else {
+        let Some(backend) = self.peek_backend() else {
+            return OpenReleases::default();
+        };
+        let Some(leftovers) = self.leftover_releases() else {
             return OpenReleases::default();
         };
 

@@ -16,7 +16,7 @@ use super::Node;
 use super::abilities::Abilities;
 use super::backend::{Backend, BackendOptions, SendAsScript, SharedHealth, UserTransport};
 use crate::node::transport::Transport;
-use crate::request::LeftoverReleases;
+use crate::request::{LeftoverReleases, NodeSettings};
 use crate::runtime::fork::ProcessLocal;
 use crate::runtime::{AnyRuntime, Runtime};
 
@@ -76,7 +76,7 @@ impl NodeInner {
 
     /// Returns how many replicas must confirm a write.
     pub(super) const fn replicas(&self) -> u32 {
-        self.options.replicas
+        self.options.settings.replicas
     }
 
     pub(super) fn leftover_releases(&self) -> &LeftoverReleases {
@@ -132,7 +132,7 @@ impl Node {
         };
 
         // Managers without options share the connections to an address.
-        let has_options = config.restart_guard().is_some() || config.replicas() > 0;
+        let has_options = NodeSettings::from(config) != NodeSettings::default();
         if self.abilities().is_managed && !has_options {
             // Builds the shared back end, unless another manager has done that.
             inner.backend();
@@ -189,8 +189,7 @@ impl Node {
 
         Ok(BackendOptions {
             runtime: Some(AnyRuntime::new(runtime.clone())),
-            restart_guard: config.restart_guard(),
-            replicas: config.replicas(),
+            settings: config.into(),
             // The default observes no replies, which suits claims: they go through another node.
             // `build` replaces it.
             health: SharedHealth::default(),

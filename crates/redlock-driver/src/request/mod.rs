@@ -6,6 +6,7 @@ mod health;
 mod key_watch;
 mod leftover_releases;
 mod reply_sink;
+mod settings;
 
 use std::slice;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ pub(crate) use self::health::{HealthEvent, HealthTracker};
 pub(crate) use self::key_watch::{KeyState, KeyWatch, MANAGER_LEN, ManagerDigest, ValueDigest};
 pub(crate) use self::leftover_releases::LeftoverReleases;
 pub(crate) use self::reply_sink::{ReplySink, RequestId, SendOptions};
+pub(crate) use self::settings::NodeSettings;
 
 /// A request to one node. Connections handle it by its [`Role`], and encode it by its
 /// [`Description`].

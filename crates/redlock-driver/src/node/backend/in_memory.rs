@@ -36,7 +36,7 @@ impl<R: Runtime> InMemory<R> {
         Self {
             runtime,
             server,
-            restart_guard: options.restart_guard,
+            restart_guard: options.settings.restart_guard,
             last_restart: Arc::clone(&options.health.last_restart),
             tasks: RequestTasks::new(Order::Calls, options),
         }

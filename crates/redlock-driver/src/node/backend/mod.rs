@@ -36,8 +36,8 @@ pub(super) use self::user_transport::UserTransport;
 use crate::redis::Trackers;
 use crate::redis::socket::AnyConnection;
 use crate::request::{
-    HealthTracker, KeyWatch, LeftoverReleases, NodeState, OpenReleases, ReplySink, Request,
-    RequestId, SendOptions,
+    HealthTracker, KeyWatch, LeftoverReleases, NodeSettings, NodeState, OpenReleases, ReplySink,
+    Request, RequestId, SendOptions,
 };
 use crate::runtime::AnyRuntime;
 
@@ -116,9 +116,7 @@ pub(crate) type Primaries = Vec<(Arc<str>, BoxFuture<'static, Result<AnyConnecti
 pub(super) struct BackendOptions {
     /// `None` if the node has no manager, or shares its connections with other managers.
     pub(super) runtime: Option<AnyRuntime>,
-    pub(super) restart_guard: Option<Duration>,
-    /// How many replicas must confirm a write.
-    pub(super) replicas: u32,
+    pub(super) settings: NodeSettings,
     pub(super) health: SharedHealth,
     /// Shared with the queues of the manager, whose handles may be dropped before it is closed.
     pub(super) leftovers: Arc<LeftoverReleases>,

@@ -73,8 +73,7 @@ impl<C: Connect> Managed<C> {
     fn new(connector: C, endpoint: Endpoint, name: Arc<str>, options: &BackendOptions) -> Self {
         let health = &options.health;
         let options = ManagedOptions {
-            restart_guard: options.restart_guard,
-            replicas: options.replicas,
+            settings: options.settings,
             health: Arc::clone(&health.server),
             leftovers: Arc::clone(&options.leftovers),
         };

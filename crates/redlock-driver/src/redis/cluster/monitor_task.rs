@@ -8,9 +8,6 @@
 //! A *shard* is the node of one primary. The *map* says which primary has each slot, and a primary
 //! without slots in it is *replaced*. `last_id` is the id of the last request to any shard, so a
 //! change of it shows that a request has come.
-//!
-//! A shard is *waiting* while it lacks a connection or a reply, and *watching* while a failover
-//! could undo one of its releases.
 
 use std::future::pending;
 use std::pin::pin;
@@ -25,7 +22,7 @@ use tracing::debug;
 use super::router::ClusterConnection;
 use super::shards::ShardHandle;
 use crate::log_target;
-use crate::redis::rules::{ShardHealth, TICK_INTERVAL};
+use crate::redis::rules::{PrimaryStatus, RerouteScope, ShardHealth, TICK_INTERVAL};
 use crate::redis::socket::Connect;
 use crate::runtime::{OnDrop, fork, lock, timeout};
 
@@ -115,10 +112,12 @@ impl<R: Connect> ClusterConnection<R> {
         let has_manager = Arc::strong_count(self) > MONITOR_REFERENCES;
         let mut all = ShardHealth::default();
         for shard in shards.kept {
-            let health = self.tick_shard(&shard, has_manager);
+            let status = self.status(&shard);
+            let health = shard
+                .node
+                .input(|machine, now| machine.on_tick(now, status, has_manager));
             // Requests that pause, as after `TRYAGAIN`, get their next try with each tick.
-            let ends_pauses = true;
-            let has_forwarded = self.forward(&shard.primary, ends_pauses);
+            let has_forwarded = self.forward(&shard.primary, RerouteScope::All);
 
             all.has_requests |= health.has_requests || has_forwarded;
             all.is_watching |= health.is_watching;
@@ -134,37 +133,15 @@ impl<R: Connect> ClusterConnection<R> {
         Some(all)
     }
 
-    /// Tells the machine of a shard whether its primary is replaced, and returns its state.
-    ///
-    /// While the manager exists and the primary is not replaced, the shard also watches its recent
-    /// releases, which a failover could undo.
-    fn tick_shard(&self, shard: &ShardHandle<R>, has_manager: bool) -> ShardHealth {
-        let is_replaced = shard.is_replaced;
-        let is_renamed = match &shard.primary {
-            Some(primary) if is_replaced => self.members.map().is_renamed(primary),
-            _ => false,
-        };
+    fn status(&self, shard: &ShardHandle<R>) -> PrimaryStatus {
+        if !shard.is_replaced {
+            return PrimaryStatus::Current;
+        }
 
-        shard.node.input(|machine, now| {
-            // A renamed primary is the same server under another address. As for a replaced one,
-            // its last releases are repeated at the new address. But it will reply to the requests
-            // that it has, so the machine is not told that it is replaced, which could close its
-            // connections.
-            if is_renamed {
-                machine.repeat_recent_releases(now);
-            }
-
-            let mut is_watching = false;
-            if has_manager && !is_replaced {
-                is_watching = machine.watch_releases(now);
-            }
-
-            let health = machine.on_tick(now, is_replaced && !is_renamed);
-            ShardHealth {
-                is_watching,
-                ..health
-            }
-        })
+        match &shard.primary {
+            Some(primary) if self.members.map().is_renamed(primary) => PrimaryStatus::Renamed,
+            _ => PrimaryStatus::Replaced,
+        }
     }
 }
 

@@ -14,8 +14,8 @@ use super::health::Trackers;
 use super::shards::{ShardAddress, Shards};
 use super::slot_rules::{Redirect, hash_slot};
 use crate::redis::endpoint::Endpoint;
-use crate::redis::rules::Rerouted;
 use crate::redis::rules::pipeline::Entry;
+use crate::redis::rules::{RerouteScope, Rerouted};
 use crate::redis::socket::Connect;
 use crate::redis::tasks::{ManagedConnection, ManagedOptions, Router};
 use crate::request::{KeyWatch, OpenReleases, ReplySink, Request, RequestId, Role, SendOptions};
@@ -176,17 +176,14 @@ impl<R: Connect> ClusterConnection<R> {
 
     /// Passes on the requests of a shard that belong to another, and ends such watches. Returns
     /// whether there were requests.
-    ///
-    /// With `ends_pauses`, requests that wait to be tried again, as after `TRYAGAIN`, are passed on
-    /// too.
-    pub(super) fn forward(self: &Arc<Self>, from: &ShardAddress, ends_pauses: bool) -> bool {
+    pub(super) fn forward(self: &Arc<Self>, from: &ShardAddress, scope: RerouteScope) -> bool {
         let Some(node) = lock(&self.shards).node(from) else {
             return false;
         };
 
         let has_moved = |request: &Request| self.owner(&request.key) != *from;
         let (rerouted, now) =
-            node.input(|machine, now| (machine.take_rerouted(ends_pauses, has_moved), now));
+            node.input(|machine, now| (machine.take_rerouted(scope, has_moved), now));
         let has_any = !rerouted.is_empty();
         for Rerouted { entry, redirect } in rerouted {
             self.forward_one(now, from, entry, redirect.as_ref());
@@ -239,8 +236,7 @@ impl<R: Connect> ClusterConnection<R> {
 impl<R: Connect> Router for ClusterConnection<R> {
     fn reroute(self: Arc<Self>, from: &ShardAddress) {
         // Requests that pause wait for the next tick of the monitor.
-        let ends_pauses = false;
-        if self.forward(from, ends_pauses) {
+        if self.forward(from, RerouteScope::Redirected) {
             // If the monitor is about to end, a new id keeps it running for the requests that have
             // moved.
             self.last_id.fetch_add(1, Ordering::SeqCst);

@@ -1,11 +1,18 @@
 //! Passes each input of a node to its parts, in order, and changes its [`Phase`].
 //! The connections of a node are numbered by their generation. [`ConnectionSet`] says which of them
 //! is current, retired or stalled, and [`HostTrust`] which is a fallback while DNS fails.
+//!
+//! This file has the steps that all kinds of nodes share. [`cluster`] and [`sentinel`] have those
+//! of one [`NodeKind`].
+
+mod cluster;
+mod sentinel;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{Cause, CauseKind, Fault, Instant, Problem, Reply, Token};
+use redlock_core::{Cause, CauseKind, Fault, Instant, Problem, Reply};
 
 use super::connections::age::ConnectionAge;
 use super::connections::backoff::DialBackoff;
@@ -16,24 +23,22 @@ use super::connections::idle::IdleTest;
 use super::connections::set::ConnectionSet;
 use super::health::HealthReporter;
 use super::jitter::Jitter;
-use super::options::{MachineOptions, ServerKind};
+use super::kind::NodeKind;
 use super::outbox::{LeaveReason, Outbox, Output};
 use super::phase::Phase;
 use super::pipeline::{
-    Batch, BatchId, BatchReplies, CallResult, Delivery, EndedTry, Entry, MAX_BATCH, Pipeline,
-    PipelineOptions, ReplicaConfirmation,
+    Batch, BatchId, BatchReplies, CallResult, Delivery, EndedTry, Entry, Pipeline, PipelineOptions,
 };
 use super::requests::admission::{self, RequestIds, UNMANAGED_TIMEOUT};
 use super::requests::repeated_releases::{AfterTry, LastTry, PendingReleases};
 use super::requests::waiting::{WaitingCursor, WaitingRequests};
-use super::shard::{Rerouted, ShardHealth, ShardState};
+use super::sentinel::SentinelState;
 use crate::redis::connect::{Progress, Resolved, Uptime, backoff};
-use crate::redis::sentinel::{
-    ConfirmationScope, Evidence, FailoverState, Verdict, View, ViewChange, WaitPermission,
-    failover_cause,
-};
+use crate::redis::sentinel::{Verdict, failover_cause};
 use crate::redis::socket::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
-use crate::request::{OpenReleases, Request, RequestId, Role, SendOptions};
+use crate::request::{
+    HealthTracker, NodeSettings, OpenReleases, Request, RequestId, Role, SendOptions,
+};
 
 /// Decides about the connections and requests of a node. `S` receives the reply to a request.
 ///
@@ -53,8 +58,7 @@ use crate::request::{OpenReleases, Request, RequestId, Role, SendOptions};
 /// - The numbers of unanswered requests, pending releases and retired connections are bounded.
 pub(crate) struct NodeMachine<S> {
     phase: Phase,
-    /// The user keeps the one connection alive. It is never tested or replaced.
-    is_unmanaged: bool,
+    kind: NodeKind<S>,
 
     connections: ConnectionSet<S>,
     age: ConnectionAge,
@@ -67,87 +71,63 @@ pub(crate) struct NodeMachine<S> {
     waiting: WaitingRequests<S>,
     releases: PendingReleases<S>,
 
-    /// Set if the server is a primary of a cluster.
-    shard: Option<Box<ShardState<S>>>,
-    /// Set if sentinels name the server.
-    sentinels: Option<Box<SentinelParts<S>>>,
-
     health: HealthReporter,
     jitter: Jitter,
     out: Outbox<S>,
 }
 
-/// The parts that only a node with sentinels has.
-struct SentinelParts<S> {
-    failover: FailoverState,
-    evidence: Evidence<S>,
-}
-
 /// Start and stop.
 impl<S> NodeMachine<S> {
     /// Makes a machine that opens its own connections.
-    pub(crate) fn new(options: MachineOptions) -> Self {
-        let mut ids = RequestIds::Own(0);
-        let mut shard = None;
-        let mut sentinels = None;
-        match options.server {
-            ServerKind::Standalone => {}
-            ServerKind::Sentinel => {
-                sentinels = Some(Box::new(SentinelParts {
-                    failover: FailoverState::new(),
-                    evidence: Evidence::new(),
-                }));
-            }
-            ServerKind::Shard { last_id } => {
-                ids = RequestIds::Shared(last_id);
-                shard = Some(Box::new(ShardState::new()));
-            }
-        }
-        let may_fail_over = shard.is_some() || sentinels.is_some();
-
+    pub(crate) fn new(
+        kind: NodeKind<S>,
+        settings: NodeSettings,
+        health: Arc<HealthTracker>,
+    ) -> Self {
         Self {
             phase: Phase::Idle,
-            is_unmanaged: false,
             connections: ConnectionSet::new(PipelineOptions {
-                replicas: options.replicas,
-                is_cluster: shard.is_some(),
+                replicas: settings.replicas,
+                is_cluster: matches!(kind, NodeKind::Shard(_)),
             }),
             age: ConnectionAge::new(),
             host: HostTrust::default(),
             dialer: Dialer::new(),
             backoff: DialBackoff::default(),
-            dial_delay: DialDelay::new(options.is_tls),
-            ids,
+            dial_delay: DialDelay::default(),
+            ids: kind.request_ids(),
             waiting: WaitingRequests::new(),
-            releases: PendingReleases::new(may_fail_over),
-            shard,
-            sentinels,
-            health: HealthReporter::new(options.health, options.restart_guard),
+            releases: PendingReleases::new(kind.may_fail_over()),
+            health: HealthReporter::new(health, settings.restart_guard),
             // `on_task_started` brings the real seed.
             jitter: Jitter::new(0),
             out: Outbox::new(),
+            kind,
         }
+    }
+
+    /// Sets whether the connections use TLS, whose handshakes a slow server is spared.
+    pub(crate) const fn with_tls(mut self, is_tls: bool) -> Self {
+        self.dial_delay = DialDelay::new(is_tls);
+        self
     }
 
     /// Makes a machine for a user's connection. It never dials, and writes each request by itself.
     pub(crate) fn unmanaged(seed: u64) -> Self {
         Self {
             phase: Phase::Up,
-            is_unmanaged: true,
             connections: ConnectionSet::unmanaged(),
             jitter: Jitter::new(seed),
-            ..Self::new(MachineOptions::default())
+            ..Self::new(NodeKind::Unmanaged, NodeSettings::default(), Arc::default())
         }
     }
 
-    /// Notes that a new task runs the machine, and takes the seed for its pauses. The task asks
-    /// the sentinels anew, so what they have told an earlier one is forgotten.
+    /// Notes that a new task runs the machine, and takes the seed for its pauses.
     pub(crate) fn on_task_started(&mut self, seed: u64) {
         self.jitter = Jitter::new(seed);
 
-        if let Some(sentinels) = &mut self.sentinels {
-            sentinels.failover.forget_views();
-            sentinels.evidence = Evidence::new();
+        if let NodeKind::Sentinel(sentinel) = &mut self.kind {
+            sentinel.on_task_started();
         }
     }
 
@@ -159,20 +139,26 @@ impl<S> NodeMachine<S> {
 
     /// Fails all requests and forgets all connections and outputs. A later request dials again.
     pub(crate) fn stop(&mut self, now: Instant, cause: &Cause) {
+        // The phase changes first. Otherwise `finish` would give the requests below another try.
         if !self.is_closed() {
             self.phase = Phase::Idle;
         }
 
+        // Callers get their faults in the order of their requests: replied to, written, waiting.
         self.fail_deferred(now, cause);
         for connection in self.connections.take_all() {
             self.close_connection(now, connection, cause);
         }
         self.fail_waiting(now, cause, |_| true);
         self.releases.give_up_all(cause, &mut self.out);
-        self.fail_rerouted(cause);
+        if let NodeKind::Shard(shard) = &mut self.kind {
+            shard.stop(cause, &mut self.out);
+        }
 
         self.dialer.on_ended();
         self.health.expect_no_reply();
+
+        // This comes last, because the steps above add outputs. A later task must not get them.
         self.out.clear_timeout();
         self.out.clear_outputs();
     }
@@ -202,9 +188,7 @@ impl<S> NodeMachine<S> {
     /// whose replies are deferred.
     pub(crate) fn unanswered(&self) -> usize {
         let written = self.connections.current().map_or(0, Pipeline::len);
-        let rerouted = self.shard.as_ref().map_or(0, |it| it.entries().len());
-        let deferred = self.evidence().map_or(0, |it| it.entries().len());
-        self.waiting.len() + written + rerouted + deferred
+        self.waiting.len() + written + self.kind.count_entries()
     }
 
     /// Returns whether any request is not at its end, or would be repeated after a failover.
@@ -217,7 +201,9 @@ impl<S> NodeMachine<S> {
     /// Returns whether a release is being sent again, on a connection that may reply.
     pub(crate) fn has_pending_releases(&self) -> bool {
         let written = self.connections.live_entries();
-        let mut sent = written.chain(self.rerouted()).chain(self.deferred());
+        let mut sent = written
+            .chain(self.kind.rerouted())
+            .chain(self.kind.deferred());
         self.releases.has_pending() || sent.any(|entry| entry.repeat.is_some())
     }
 
@@ -237,10 +223,10 @@ impl<S> NodeMachine<S> {
     pub(crate) fn unconfirmed_releases(&self) -> impl Iterator<Item = &Request> {
         let written = self.connections.entries();
         written
-            .chain(self.rerouted())
+            .chain(self.kind.rerouted())
             .chain(self.waiting.entries())
             .chain(self.releases.entries())
-            .chain(self.deferred())
+            .chain(self.kind.deferred())
             .filter(|entry| entry.is_open_release())
             .map(|entry| &entry.request)
     }
@@ -314,7 +300,7 @@ impl<S> NodeMachine<S> {
         // for it. The exception is the script that completes or returns an item of a queue: its
         // caller waits until it is sent again, and only our timeout causes that.
         let ends_claim = entry.request.role == Role::Release && entry.request.is_script();
-        if self.is_unmanaged && !ends_claim {
+        if !self.kind.is_managed() && !ends_claim {
             // This starts no timeout. It applies if the request is a release, and is repeated.
             entry.reply_timeout = UNMANAGED_TIMEOUT;
         } else {
@@ -328,7 +314,7 @@ impl<S> NodeMachine<S> {
             for retired in self.connections.retired_mut() {
                 self.releases.follow_acquire(retired, entry);
             }
-            self.prepare_connection(now, &entry.request, options.urgent);
+            self.prepare_connection(now, &entry.request, options);
         }
 
         let max_unanswered = admission::max_unanswered(&entry.request, &self.releases);
@@ -341,12 +327,10 @@ impl<S> NodeMachine<S> {
     }
 
     /// Dials for a new request if there is no connection, and tests one that was idle.
-    ///
-    /// `is_urgent` marks a release that is written without waiting for the end of a test.
     #[inline]
-    fn prepare_connection(&mut self, now: Instant, request: &Request, is_urgent: bool) {
+    fn prepare_connection(&mut self, now: Instant, request: &Request, options: SendOptions) {
         self.dialer.on_request();
-        if self.is_unmanaged {
+        if !self.kind.is_managed() {
             return;
         }
 
@@ -364,7 +348,7 @@ impl<S> NodeMachine<S> {
         if let Phase::TestingIdle(test) = &mut self.phase
             && let Some(connection) = self.connections.current_mut()
         {
-            test.on_request(request, is_urgent, connection);
+            test.on_request(request, options.urgent, connection);
         }
     }
 
@@ -379,8 +363,11 @@ impl<S> NodeMachine<S> {
         self.close_finished();
 
         sink.or_else(|| self.releases.cancel(id))
-            .or_else(|| self.shard.as_mut()?.cancel(id))
-            .or_else(|| self.cancel_deferred(id))
+            .or_else(|| match &mut self.kind {
+                NodeKind::Unmanaged | NodeKind::Standalone => None,
+                NodeKind::Sentinel(sentinel) => sentinel.cancel(id, &mut self.releases),
+                NodeKind::Shard(shard) => shard.cancel(id),
+            })
     }
 
     /// Returns whether there is a batch to write.
@@ -414,7 +401,13 @@ impl<S> NodeMachine<S> {
         self.refuse_on_fallback(now);
         self.refuse_after_restart(now);
 
-        self.expect_evidence(now);
+        if let NodeKind::Sentinel(sentinel) = &mut self.kind
+            && self
+                .connections
+                .can_write(self.waiting.writable(&self.phase))
+        {
+            sentinel.before_write(now, &mut self.connections, &self.waiting, &mut self.out);
+        }
         self.waiting.write_to(now, self.connections.current_mut()?)
     }
 
@@ -489,7 +482,7 @@ impl<S> NodeMachine<S> {
         }
 
         match replies.broken() {
-            Some(cause) if !self.is_unmanaged => self.on_broken(now, generation, cause.clone()),
+            Some(cause) if self.kind.is_managed() => self.on_broken(now, generation, cause.clone()),
             None if self.host.keeps(generation) => self.revive_kept(now, generation),
             None if was_stalled => self.revive_stalled(now, generation),
             // The connection keeps its role. If it is retired, this may have been its last reply.
@@ -506,7 +499,7 @@ impl<S> NodeMachine<S> {
 
     /// Returns whether this is the current connection, and the machine has opened it.
     fn is_managed_current(&self, generation: u64) -> bool {
-        !self.is_unmanaged && self.connections.is_current(generation)
+        self.kind.is_managed() && self.connections.is_current(generation)
     }
 
     /// Ends the try of each request of a batch, or defers its reply until there is evidence.
@@ -522,10 +515,10 @@ impl<S> NodeMachine<S> {
                 self.on_server_reply(now, reply);
             }
 
-            if let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref_mut()
-                && evidence.must_defer(now, failover.view(), batch, &ended)
+            if let NodeKind::Sentinel(sentinel) = &mut self.kind
+                && sentinel.must_defer(now, batch, &ended)
             {
-                evidence.defer(now, batch, ended);
+                sentinel.defer(now, batch, ended);
             } else {
                 self.finish(now, ended);
             }
@@ -574,7 +567,7 @@ impl<S> NodeMachine<S> {
     /// or its caller gets the result.
     #[inline]
     fn finish(&mut self, now: Instant, mut ended: EndedTry<S>) {
-        if let Some(shard) = &mut self.shard
+        if let NodeKind::Shard(shard) = &mut self.kind
             && let Some(route) = shard.on_try_ended(now, &ended)
         {
             shard.add_rerouted(ended, route, &mut self.out);
@@ -583,7 +576,7 @@ impl<S> NodeMachine<S> {
 
         // Another try needs a next connection. A node that is down or stopped lets no request wait
         // for one, and a user's connection is never replaced.
-        if ended.may_retry_after_disconnect() && self.phase.may_wait() && !self.is_unmanaged {
+        if ended.may_retry_after_disconnect() && self.phase.may_wait() && self.kind.is_managed() {
             let entry = ended.retry_elsewhere();
             self.out.wake_at(entry.request.deadline);
             self.waiting.insert(entry);
@@ -630,12 +623,22 @@ impl<S> NodeMachine<S> {
             return;
         }
 
+        // An outage is reported only while there are requests, and the later steps fail them.
         self.report_missing_reply(now);
+
+        // A deferred reply may wait for its first confirmation only on the current connection,
+        // which `expire_written` may retire.
         self.review_deferred(now);
+
+        // Waiting requests expire only without a connection, so a stalled one is left first.
         self.expire_written(now);
         self.expire_waiting(now);
+
+        // These fail all waiting requests with one cause. Those that have expired have got theirs.
         self.expire_idle_test(now);
         self.expire_dial(now);
+
+        // The steps above may have ended the last request of a retired connection.
         self.close_finished();
 
         // The steps after this one add their own timeouts.
@@ -667,7 +670,7 @@ impl<S> NodeMachine<S> {
             dial,
             self.waiting.next_timeout(&self.phase),
             self.health.reply_due(),
-            self.evidence().and_then(Evidence::next_review),
+            self.kind.as_sentinel().and_then(SentinelState::next_review),
             self.phase.idle_test().and_then(IdleTest::fails_at),
         ];
 
@@ -688,7 +691,7 @@ impl<S> NodeMachine<S> {
     /// Repeats the releases that have no reply in time, and leaves the current connection if it has
     /// stalled.
     fn expire_written(&mut self, now: Instant) {
-        let is_replaceable = self.phase.is_up() && !self.is_unmanaged;
+        let is_replaceable = self.phase.is_up() && self.kind.is_managed();
         if is_replaceable {
             self.extend_timeouts(now);
         }
@@ -742,7 +745,7 @@ impl<S> NodeMachine<S> {
     /// Takes the node down if the test of its idle connection has failed.
     fn expire_idle_test(&mut self, now: Instant) {
         if let Some(cause) = self.phase.idle_test().and_then(|test| test.failure(now)) {
-            self.go_down(now, cause, Duration::ZERO);
+            self.go_down(now, cause);
         }
     }
 
@@ -758,7 +761,7 @@ impl<S> NodeMachine<S> {
             self.phase = Phase::Down(cause.clone());
             self.report_down(now, cause);
         } else {
-            self.go_down(now, cause, Duration::ZERO);
+            self.go_down(now, cause);
         }
     }
 
@@ -880,7 +883,7 @@ impl<S> NodeMachine<S> {
                 self.out.wake_at(test.ends_at());
             }
             // There is no connection, or the idle one has not replied in time.
-            _ => self.go_down(now, self.host.explain(cause), Duration::ZERO),
+            _ => self.go_down(now, self.host.explain(cause)),
         }
     }
 
@@ -888,7 +891,7 @@ impl<S> NodeMachine<S> {
     fn redial_fallback(&mut self, now: Instant, cause: Cause) {
         // An unused fallback is closed, so that an idle node stops asking DNS.
         if self.age.is_unused(now) {
-            self.go_down(now, cause, Duration::ZERO);
+            self.go_down(now, cause);
             return;
         }
 
@@ -1099,7 +1102,7 @@ impl<S> NodeMachine<S> {
 
         if has_never_replied {
             if self.backoff.has_failed() {
-                self.go_down(now, reason.to_outage(), delay);
+                self.go_down_for(now, reason.to_outage(), delay);
                 return;
             }
             self.backoff.on_failure();
@@ -1119,8 +1122,13 @@ impl<S> NodeMachine<S> {
     }
 
     /// Fails the requests that wait, and later ones. Unless a dial is running, the next follows
-    /// after a random pause of at least `min_pause`.
-    fn go_down(&mut self, now: Instant, cause: Cause, min_pause: Duration) {
+    /// after a random pause.
+    fn go_down(&mut self, now: Instant, cause: Cause) {
+        self.go_down_for(now, cause, Duration::ZERO);
+    }
+
+    /// Does the same as [`go_down`](Self::go_down), with a pause of at least `min_pause`.
+    fn go_down_for(&mut self, now: Instant, cause: Cause, min_pause: Duration) {
         self.phase = Phase::Down(cause.clone());
         self.leave(now, LeaveReason::Replaced);
         self.fail_waiting(now, &cause, |_| true);
@@ -1143,7 +1151,7 @@ impl<S> NodeMachine<S> {
         let cause = Problem::Moved.cause();
         self.host.on_left();
         self.out.push(Output::Moved);
-        self.go_down(now, cause.clone(), Duration::ZERO);
+        self.go_down(now, cause.clone());
         self.close_all(now, &cause);
     }
 
@@ -1188,10 +1196,9 @@ impl<S> NodeMachine<S> {
     /// Closes the retired connections that are not needed for a reply or a confirmation query, and
     /// cannot be used again.
     fn close_finished(&mut self) {
-        let sentinels = self.sentinels.as_deref();
+        let sentinel = self.kind.as_sentinel();
         let is_needed = |generation| {
-            let may_need_confirmation =
-                sentinels.is_some_and(|it| it.evidence.has_reply_from(generation));
+            let may_need_confirmation = sentinel.is_some_and(|it| it.needs_connection(generation));
             may_need_confirmation || self.host.keeps(generation)
         };
         self.connections.close_finished(is_needed, &mut self.out);
@@ -1206,441 +1213,15 @@ impl<S> NodeMachine<S> {
     }
 }
 
-/// A primary of a cluster.
-impl<S> NodeMachine<S> {
-    /// Takes out the requests for other primaries: those that were redirected, and those that wait
-    /// here although `has_moved` is true for them. With `ends_pauses`, also those that pause after
-    /// an error such as `TRYAGAIN`.
-    pub(crate) fn take_rerouted(
-        &mut self,
-        ends_pauses: bool,
-        has_moved: impl Fn(&Request) -> bool,
-    ) -> Vec<Rerouted<S>> {
-        let Some(shard) = &mut self.shard else {
-            return Vec::new();
-        };
-        let mut rerouted = shard.take_rerouted(ends_pauses);
-
-        let must_move = |entry: &Entry<S>| {
-            // A probe, and a request that follows an `ASK`, are meant for this very server.
-            let is_probe = !entry.is_wanted();
-            !is_probe && !entry.asking && has_moved(&entry.request)
-        };
-        let releases = self.releases.take_moved(&self.phase, must_move);
-        let waiting = self.waiting.take_if(must_move);
-
-        for entry in releases.into_iter().chain(waiting) {
-            rerouted.push(Rerouted {
-                entry,
-                redirect: None,
-            });
-        }
-        rerouted
-    }
-
-    /// Fails the requests that are on their way to another primary.
-    pub(crate) fn fail_rerouted(&mut self, cause: &Cause) {
-        if let Some(shard) = &mut self.shard {
-            shard.give_up_all(cause, &mut self.out);
-        }
-    }
-
-    fn rerouted(&self) -> impl Iterator<Item = &Entry<S>> {
-        self.shard.iter().flat_map(|shard| shard.entries())
-    }
-
-    /// Notes that the release of a token is on its way to any primary. If the acquire paused or
-    /// moved after that, it would lock the resource for a caller that has given up.
-    pub(crate) fn on_release_sent(&mut self, token: Token) {
-        let rerouted = self.shard.iter_mut().flat_map(|shard| shard.entries_mut());
-        let written = self.connections.iter_mut().flat_map(Pipeline::entries_mut);
-
-        for entry in rerouted.chain(written).chain(self.waiting.entries_mut()) {
-            if entry.request.token_of(Role::Acquire) == Some(token) {
-                entry.is_behind_release = true;
-            }
-        }
-    }
-
-    /// Takes a request from the machine of another primary.
-    pub(crate) fn adopt(&mut self, now: Instant, mut entry: Entry<S>) {
-        if self.is_closed() {
-            self.out.give_up(entry, Cause::new(CauseKind::Closed));
-            return;
-        }
-
-        // Behind its own release, an acquire would leave a key without a holder.
-        if entry.is_behind_release && entry.request.role == Role::Acquire {
-            self.out.give_up(entry, Cause::new(CauseKind::Timeout));
-            return;
-        }
-
-        // A release that is being repeated becomes pending here, and does not wait with the others.
-        if let Some(repeat) = &mut entry.repeat {
-            // `repeat_release` adds a failure, which lengthens the pause. This release has only
-            // moved, so one is subtracted first.
-            repeat.failures = repeat.failures.saturating_sub(1);
-
-            // As urgent, it causes no probe if the connection is under test.
-            let is_urgent = true;
-            self.prepare_connection(now, &entry.request, is_urgent);
-            // `Replied` selects the shorter pauses.
-            self.repeat_release(now, entry, LastTry::Replied);
-            return;
-        }
-
-        // The request was cancelled on its way.
-        if !entry.is_wanted() {
-            return;
-        }
-
-        let options = SendOptions {
-            reply_timeout: entry.reply_timeout,
-            ..SendOptions::default()
-        };
-        match self.admit(now, &mut entry, options) {
-            Ok(()) => self.waiting.insert(entry),
-            Err(cause) => self.finish(now, entry.end_try(Err(Fault::NotExecuted(cause)))),
-        }
-    }
-
-    /// Returns the state of this primary for the cluster's monitor. `is_replaced` says that it has
-    /// lost all its slots. Its last releases then become pending, and if it stays silent, its
-    /// connections are closed.
-    pub(crate) fn on_tick(&mut self, now: Instant, is_replaced: bool) -> ShardHealth {
-        let is_waiting = self.lacks_connection() || self.unanswered() > 0;
-        let Some(shard) = &mut self.shard else {
-            return ShardHealth::default();
-        };
-        let outcome = shard.on_tick(now, is_waiting, is_replaced, &mut self.out);
-
-        // The promoted replica may lack the last releases.
-        if is_replaced {
-            self.releases.repeat_recent(now);
-        }
-        if outcome.is_gone {
-            self.leave_replaced_primary(now);
-        }
-
-        ShardHealth {
-            doubts_map: outcome.doubts_map,
-            is_waiting,
-            // The caller fills this in, from `watch_releases`.
-            is_watching: false,
-            has_requests: self.unanswered() > 0 || self.has_pending_releases(),
-        }
-    }
-
-    /// Returns whether the node is in use, and has no connection that is known to work.
-    fn lacks_connection(&self) -> bool {
-        match self.phase {
-            Phase::Idle => false,
-            Phase::Up if self.connections.replied_at().is_some() => false,
-            // The successor of an old connection has no reply until its first request, seconds
-            // later. That is suspect only after a failure, or while a retired one lacks replies.
-            Phase::Up => self.backoff.has_failed() || !self.connections.retired().is_empty(),
-            _ => true,
-        }
-    }
-
-    /// Closes all connections, so that callers go on at the new primary before their deadlines.
-    fn leave_replaced_primary(&mut self, now: Instant) {
-        let cause = Cause::described(
-            CauseKind::Disconnected,
-            "the cluster has replaced this primary",
-        );
-        // `on_broken` removes the connection, so the loop ends.
-        while let Some(generation) = self.connections.oldest() {
-            self.on_broken(now, generation, cause.clone());
-        }
-        self.releases.forget_asks();
-    }
-
-    /// Sends a probe if one is due, and a key that the server has released would still exist.
-    /// Returns whether the caller has to go on calling this.
-    ///
-    /// If the server fails, its replica may have the key and not the release. Without a request,
-    /// the node would not learn of the failover, and not repeat the release.
-    pub(crate) fn watch_releases(&mut self, now: Instant) -> bool {
-        let Some(shard) = &mut self.shard else {
-            return false;
-        };
-        let Some(release) = self.releases.last_recent(now) else {
-            return false;
-        };
-        // After a probe has got `MOVED`, the cluster is asked for its map, so probes can stop.
-        if !shard.watches(release) {
-            return false;
-        }
-
-        if let Some(probe) = shard.poll_probe(now, &release.request) {
-            self.probe(now, &probe);
-        }
-        true
-    }
-
-    /// Makes the last releases pending, so that they go to the primary of their slot.
-    pub(crate) fn repeat_recent_releases(&mut self, now: Instant) {
-        self.releases.repeat_recent(now);
-    }
-}
-
-/// Failovers by sentinels.
-impl<S> NodeMachine<S> {
-    /// Returns the verdict of the sentinels, if the node has any.
-    pub(crate) fn verdict(&self) -> Option<&Verdict> {
-        Some(&self.sentinels.as_ref()?.failover.view().verdict)
-    }
-
-    /// Takes what the sentinels say, and acts on it.
-    pub(crate) fn on_view(&mut self, now: Instant, view: &View) {
-        let Some(sentinels) = &mut self.sentinels else {
-            return;
-        };
-        let change = sentinels.failover.on_view(now, view);
-
-        // The primary is about as far away as its sentinels. So a dial to it may take twice as long
-        // as one to them before it is late.
-        self.dialer.raise_timeout(view.open_time.saturating_mul(2));
-
-        if change != ViewChange::None && !self.is_closed() {
-            self.on_verdict(now, &view.verdict, change);
-        }
-        self.deliver_deferred(now);
-    }
-
-    /// Acts on a new verdict: leaves a primary that is replaced, and dials the one that is named.
-    fn on_verdict(&mut self, now: Instant, verdict: &Verdict, change: ViewChange) {
-        if let Verdict::Primary(primary) = verdict {
-            self.health.tracker().set_primary(primary.name());
-        }
-
-        // An idle node has no connection to leave, and reads the verdict at its first request.
-        if let ViewChange::Failover { has_moved } = change {
-            self.out.push(Output::Failover { has_moved });
-            if self.phase != Phase::Idle {
-                self.begin_failover(now);
-            }
-        }
-
-        // A running dial is replaced too, because it follows the previous verdict.
-        let needs_dial = match self.phase {
-            Phase::Connecting | Phase::Failover => *verdict != Verdict::Failover,
-            Phase::Down(_) => matches!(verdict, Verdict::Primary(_)),
-            // The node has a connection that the verdict leaves in use, or needs none.
-            _ => false,
-        };
-        if needs_dial {
-            self.connect(now);
-        }
-    }
-
-    /// Closes all connections, so that no reply of the old primary counts. Requests wait for the
-    /// next primary.
-    fn begin_failover(&mut self, now: Instant) {
-        self.phase = Phase::Failover;
-        self.dialer.cancel(&mut self.out);
-
-        let cause = failover_cause(CauseKind::Disconnected);
-        self.fail_deferred(now, &cause);
-        self.close_all(now, &cause);
-        self.report_down(now, failover_cause(CauseKind::Unreachable));
-
-        // The next primary has not failed yet, but may lack the last releases.
-        self.backoff.forget_failures();
-        self.releases.repeat_recent(now);
-        self.wake_for_waiting();
-    }
-
-    /// Returns whether the sentinels have been busy with a failover, or may have been, at any time
-    /// within the last `span`.
-    pub(crate) fn had_failover(&self, now: Instant, span: Duration) -> bool {
-        let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref() else {
-            return false;
-        };
-
-        let primary = self.health.tracker().state(now);
-        let confirming_since = self
-            .connections
-            .current()
-            .and_then(Pipeline::confirming_since);
-        failover.had_failover(now, span, &primary)
-            || evidence.was_missing(now, span, confirming_since)
-    }
-}
-
-/// Replies that are deferred until there is evidence.
-impl<S> NodeMachine<S> {
-    /// Returns whether replies need the confirmation of replicas at present.
-    #[inline]
-    pub(crate) fn asks_replicas(&self) -> bool {
-        self.connections
-            .current()
-            .is_some_and(Pipeline::awaits_confirmation)
-    }
-
-    fn evidence(&self) -> Option<&Evidence<S>> {
-        Some(&self.sentinels.as_ref()?.evidence)
-    }
-
-    /// Returns the requests whose replies are deferred.
-    pub(super) fn deferred(&self) -> impl Iterator<Item = &Entry<S>> {
-        self.evidence().into_iter().flat_map(Evidence::entries)
-    }
-
-    /// Asks for evidence ahead of a write, so that it comes together with the replies.
-    #[inline]
-    fn expect_evidence(&mut self, now: Instant) {
-        if let Some(sentinels) = &self.sentinels
-            && self.can_write()
-        {
-            let reply_at = now.saturating_add(sentinels.failover.view().reply_time);
-            self.ask_sentinels(now, reply_at);
-            self.plan_confirmations(now, ConfirmationScope::All);
-        }
-    }
-
-    /// Takes the result of a batch's confirmation query, if it had one. Then delivers the deferred
-    /// replies that count, and asks for evidence for the others.
-    #[inline]
-    fn update_evidence(
-        &mut self,
-        now: Instant,
-        batch: BatchId,
-        confirmation: Option<ReplicaConfirmation>,
-    ) {
-        let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref_mut() else {
-            return;
-        };
-        if confirmation.is_none() && evidence.is_empty() {
-            return;
-        }
-
-        if let Some(confirmation) = confirmation {
-            let findings = evidence.on_confirmation(now, failover.view(), batch, confirmation);
-            for name in findings.seen_again {
-                self.out.push(Output::ReplicaOnline(name));
-            }
-            match findings.wait {
-                WaitPermission::Refused(cause) => self.out.push(Output::WaitRefused(Some(cause))),
-                WaitPermission::Restored => self.out.push(Output::WaitRefused(None)),
-                WaitPermission::Unchanged => {}
-            }
-        }
-
-        self.ask_sentinels(now, now);
-        self.deliver_deferred(now);
-    }
-
-    /// Passes on the deferred replies that have their evidence, and plans confirmation queries for
-    /// the others.
-    fn deliver_deferred(&mut self, now: Instant) {
-        let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref_mut() else {
-            return;
-        };
-
-        let counted = evidence.take_counted(now, failover.view());
-        if let Some(review_at) = evidence.next_review() {
-            self.out.wake_at(review_at);
-        }
-        for deferred in counted {
-            self.finish(now, deferred.into_ended_try());
-        }
-
-        self.plan_confirmations(now, ConfirmationScope::NotAsked);
-        self.close_finished();
-    }
-
-    /// If a review of the deferred replies is due, fails those whose time is nearly over, and asks
-    /// again for evidence for the others.
-    fn review_deferred(&mut self, now: Instant) {
-        let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref_mut() else {
-            return;
-        };
-        let current = self.connections.current().map(Pipeline::generation);
-        let Some(review) = evidence.review(now, failover.view(), current) else {
-            return;
-        };
-
-        for expired in review.expired {
-            if let Some(copy) = expired.repetition {
-                self.repeat_release(now, copy, LastTry::Replied);
-            }
-            self.finish(now, expired.ended);
-        }
-
-        if review.is_sentinel_late {
-            self.ask_sentinels(now, now);
-        }
-        self.plan_confirmations(now, ConfirmationScope::All);
-
-        // This also plans the next review.
-        self.deliver_deferred(now);
-    }
-
-    /// Asks for reports that cover a reply which was read at `reply_at`, or is expected then.
-    fn ask_sentinels(&mut self, now: Instant, reply_at: Instant) {
-        let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref_mut() else {
-            return;
-        };
-
-        let generation = self.connections.last_generation();
-        if let Some(until) = evidence.plan_query(now, failover.view(), generation, reply_at) {
-            self.out.push_unless_repeated(Output::AskSentinels(until));
-        }
-    }
-
-    /// Puts a confirmation query behind the requests of each connection that needs one.
-    fn plan_confirmations(&mut self, now: Instant, scope: ConfirmationScope) {
-        let Some(SentinelParts { failover, evidence }) = self.sentinels.as_deref() else {
-            return;
-        };
-
-        let last_generation = self.connections.last_generation();
-        for connection in self.connections.iter_mut() {
-            // Only the connection in use takes waiting requests into the batch with the
-            // confirmation query.
-            let is_in_use = connection.generation() == last_generation;
-            let count = if is_in_use { MAX_BATCH } else { 0 };
-            let waiting = self.waiting.entries().iter().take(count);
-
-            let query =
-                evidence.next_confirmation(now, failover.view(), scope, connection, waiting);
-            if let Some(query) = query {
-                connection.plan_confirmation(query);
-            }
-        }
-    }
-
-    /// Drops a deferred reply, and returns the sink of its request.
-    fn cancel_deferred(&mut self, id: RequestId) -> Option<S> {
-        let deferred = self.sentinels.as_mut()?.evidence.remove(id)?;
-        let read_at = deferred.read_at();
-        let ended = deferred.into_ended_try();
-
-        // If it is that of a release, a failover may still undo the release.
-        self.releases.remember(read_at, &ended);
-        ended.into_sink()
-    }
-
-    /// Ends the requests whose replies are deferred, as if these had been lost.
-    fn fail_deferred(&mut self, now: Instant, cause: &Cause) {
-        let Some(sentinels) = &mut self.sentinels else {
-            return;
-        };
-
-        for deferred in sentinels.evidence.take_all() {
-            let fault = Fault::Unknown(cause.clone());
-            self.finish(now, deferred.into_ended_try().replace(fault));
-        }
-    }
-}
-
 /// The parts that tests read.
 #[cfg(test)]
 impl<S> NodeMachine<S> {
     pub(super) const fn phase(&self) -> &Phase {
         &self.phase
+    }
+
+    pub(super) const fn kind(&self) -> &NodeKind<S> {
+        &self.kind
     }
 
     pub(super) const fn connections(&self) -> &ConnectionSet<S> {

@@ -14,29 +14,32 @@
 //! | [`requests`] | which requests are admitted, wait, or are sent again |
 //! | [`pipeline`] | what is written on one connection, and which reply belongs to which request |
 //! | [`health`] | whether users see the node as down |
+//! | [`kind`] | which of the next two parts a node has |
+//! | [`sentinel`] | when sentinels and replicas are asked, and which replies wait for them |
 //! | [`shard`] | what a primary of a cluster does after a redirect or a failover |
 //!
-//! The parts for a node with sentinels are in `redis/sentinel/rules/`.
+//! The rules that [`sentinel`] applies are in `redis/sentinel/rules/`.
 
 mod connections;
 mod health;
 mod jitter;
+mod kind;
 mod machine;
-mod options;
 mod outbox;
 mod phase;
 pub(super) mod pipeline;
 mod requests;
+mod sentinel;
 mod shard;
 
 #[cfg(test)]
 pub(super) use self::connections::set::MAX_RETIRED;
+pub(super) use self::kind::NodeKind;
 pub(super) use self::machine::NodeMachine;
-pub(super) use self::options::{MachineOptions, ServerKind};
 pub(super) use self::outbox::{LeaveReason, Output};
 pub(super) use self::requests::admission::UNMANAGED_TIMEOUT;
 pub(super) use self::requests::redirects::{MAX_REDIRECTS, TICK_INTERVAL};
-pub(super) use self::shard::{Rerouted, ShardHealth};
+pub(super) use self::shard::{PrimaryStatus, RerouteScope, Rerouted, ShardHealth};
 
 #[cfg(test)]
 mod testing;

@@ -28,8 +28,8 @@ pub(crate) enum Output {
     CancelDial,
     /// There are requests for another primary of the cluster.
     Redirected,
-    /// Read the replies that have arrived. The task does that before it takes any output.
-    Read,
+    /// Read the replies that have arrived, and then call `on_read`.
+    ReportRead,
     /// Drop the connection of this generation, and its calls.
     Close(u64),
     /// The connection of this generation is not in use any more.
@@ -42,8 +42,10 @@ pub(crate) enum Output {
     Health(HealthEvent),
     /// A reply needs evidence from the sentinels. It was read at this time, or is expected then.
     AskSentinels(Instant),
-    /// The server refuses `WAIT` with this error, or accepts it again.
-    WaitRefused(Option<Cause>),
+    /// The server refuses `WAIT` with this error.
+    WaitRefused(Cause),
+    /// The server accepts `WAIT` again.
+    WaitAccepted,
     /// The server has this replica online, which is left out until it is seen again.
     ReplicaOnline(Arc<str>),
     /// The sentinels have begun a failover, or name another primary.

@@ -2,16 +2,18 @@
 //! gone.
 //!
 //! A request moves as its [`Entry`], so it keeps its caller, its id, and what its earlier tries may
-//! have done. The *map* says which primary has which slots. A primary that is not in it any more is
-//! *replaced*. Silence is measured at each tick of the cluster's monitor.
+//! have done. Silence is measured at each tick of the cluster's monitor.
 
 use std::mem;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use redlock_core::{Cause, Instant, Reply, ServerError};
 
 use super::outbox::{Outbox, Output};
 use super::pipeline::{EndedTry, Entry};
+use super::requests::admission::RequestIds;
 use super::requests::recent_releases::RecentRelease;
 use super::requests::redirects::{Reroute, reroute};
 use crate::redis::cluster::Redirect;
@@ -23,8 +25,12 @@ use crate::request::{Request, RequestId, Role};
 /// - A replaced primary is gone only after [`MAX_SILENCE`] and [`MAX_SILENT_READS`], both counted
 ///   from its last reply or its replacement, whichever is later.
 pub(crate) struct ShardState<S> {
+    /// The id of the last request to any primary of the cluster.
+    last_id: Arc<AtomicU64>,
     rerouted: Vec<Rerouted<S>>,
     silence: Option<ShardSilence>,
+    /// The task has yet to report the read that it was asked for.
+    awaits_read: bool,
     /// The primary was replaced at the last tick.
     was_replaced: bool,
     /// A reply since the last tick has said that slots have moved or have no primary.
@@ -47,6 +53,25 @@ pub(crate) struct Rerouted<S> {
     pub(crate) entry: Entry<S>,
     /// Without a redirect, the request goes to the primary of its slot.
     pub(crate) redirect: Option<Redirect>,
+}
+
+/// Which of the rerouted requests go on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RerouteScope {
+    /// Those that follow `MOVED` or `ASK`.
+    Redirected,
+    /// Also those that pause, as after `TRYAGAIN`.
+    All,
+}
+
+/// What the cluster's map of slots says about a primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PrimaryStatus {
+    Current,
+    /// The same server has another address. It will reply to the requests that it has.
+    Renamed,
+    /// Other servers have all its slots.
+    Replaced,
 }
 
 /// What a tick has found out about the primary.
@@ -72,15 +97,21 @@ pub(crate) struct ShardHealth {
 
 /// Requests for other primaries.
 impl<S> ShardState<S> {
-    pub(crate) const fn new() -> Self {
+    pub(crate) const fn new(last_id: Arc<AtomicU64>) -> Self {
         Self {
+            last_id,
             rerouted: Vec::new(),
             silence: None,
+            awaits_read: false,
             was_replaced: false,
             doubts_map: false,
             last_contact: Instant::EPOCH,
             probe_moved_at: None,
         }
+    }
+
+    pub(crate) fn request_ids(&self) -> RequestIds {
+        RequestIds::Shared(Arc::clone(&self.last_id))
     }
 
     /// Takes the result of a try. Returns where the request goes, if its reply asks for another.
@@ -129,11 +160,17 @@ impl<S> ShardState<S> {
         out.push_unless_repeated(Output::Redirected);
     }
 
-    /// Takes out the requests that follow a redirect. With `ends_pauses`, also those that pause.
-    pub(crate) fn take_rerouted(&mut self, ends_pauses: bool) -> Vec<Rerouted<S>> {
+    /// Takes out the requests for the router.
+    pub(crate) fn take_rerouted(&mut self, scope: RerouteScope) -> Vec<Rerouted<S>> {
         self.rerouted
-            .extract_if(.., |it| ends_pauses || it.redirect.is_some())
+            .extract_if(.., |it| scope == RerouteScope::All || it.redirect.is_some())
             .collect()
+    }
+
+    /// Fails all requests, and expects no more from the task.
+    pub(crate) fn stop(&mut self, cause: &Cause, out: &mut Outbox<S>) {
+        self.give_up_all(cause, out);
+        self.awaits_read = false;
     }
 
     pub(crate) fn give_up_all(&mut self, cause: &Cause, out: &mut Outbox<S>) {
@@ -166,9 +203,11 @@ impl<S> ShardState<S> {
         &mut self,
         now: Instant,
         is_waiting: bool,
-        is_replaced: bool,
+        status: PrimaryStatus,
         out: &mut Outbox<S>,
     ) -> TickOutcome {
+        let is_replaced = status == PrimaryStatus::Replaced;
+
         // `CLUSTER FAILOVER` pauses a primary until it hears of its successor, which other members
         // may do first. Its redirects are then about to come, so the pause does not count.
         if is_replaced && !self.was_replaced {
@@ -200,18 +239,23 @@ impl<S> ShardState<S> {
 
         // On a busy runtime, redirects may arrive long before the task reads them. So time alone
         // does not show that the primary is gone: the task must also have read several times.
-        let has_task_read = !out.contains(&Output::Read);
-        if !has_task_read {
+        if self.awaits_read {
             return outcome;
         }
 
         if silence.reads < MAX_SILENT_READS {
             silence.reads += 1;
-            out.push(Output::Read);
+            self.awaits_read = true;
+            out.push(Output::ReportRead);
         } else {
             outcome.is_gone = is_too_long;
         }
         outcome
+    }
+
+    /// Notes that the task has carried out [`Output::ReportRead`].
+    pub(crate) const fn on_read(&mut self) {
+        self.awaits_read = false;
     }
 
     /// Returns whether the primary is to be probed because of this release. That ends when a probe
@@ -255,49 +299,73 @@ mod tests {
 
     #[test]
     fn paused_request_leaves_only_when_pauses_end() {
-        let mut shard = ShardState::new();
+        let mut shard = ShardState::new(Arc::default());
         let error = Reply::Error(ServerError::new("TRYAGAIN", ""));
         let ended = entry(1, set(1, 1_000)).end_try(Ok(error));
         let route = shard.on_try_ended(at(0), &ended).unwrap();
         shard.add_rerouted(ended, route, &mut Outbox::new());
 
-        assert_eq!(shard.take_rerouted(false).len(), 0);
-        assert_eq!(shard.take_rerouted(true).len(), 1);
+        assert_eq!(shard.take_rerouted(RerouteScope::Redirected).len(), 0);
+        assert_eq!(shard.take_rerouted(RerouteScope::All).len(), 1);
     }
 
     #[test]
     fn map_is_doubted_after_a_silence_until_the_next_reply() {
-        let mut shard = ShardState::new();
+        let mut shard = ShardState::new(Arc::default());
         let out = &mut Outbox::new();
         for (now, expected) in [(0, false), (199, false), (200, true)] {
             assert_eq!(
-                shard.on_tick(at(now), true, false, out).doubts_map,
+                shard
+                    .on_tick(at(now), true, PrimaryStatus::Current, out)
+                    .doubts_map,
                 expected
             );
         }
 
         shard.on_try_ended(at(201), &entry(1, set(1, 1)).end_try(Ok(Reply::Ok)));
-        assert!(!shard.on_tick(at(202), true, false, out).doubts_map);
+        assert!(
+            !shard
+                .on_tick(at(202), true, PrimaryStatus::Current, out)
+                .doubts_map
+        );
     }
 
     #[test]
     fn replaced_primary_is_gone_after_enough_time_and_enough_reads() {
         for (interval, expected) in [(10, 1_200), (500, 3_000)] {
-            let mut shard = ShardState::new();
+            let mut shard = ShardState::new(Arc::default());
             let out = &mut Outbox::new();
-            shard.on_tick(at(0), true, false, out);
+            shard.on_tick(at(0), true, PrimaryStatus::Current, out);
 
             let gone_at = (1_000..9_000).step_by(interval).find(|now| {
-                outputs(out);
-                shard.on_tick(at(*now), true, true, out).is_gone
+                if outputs(out) == [Output::ReportRead] {
+                    shard.on_read();
+                }
+                shard
+                    .on_tick(at(*now), true, PrimaryStatus::Replaced, out)
+                    .is_gone
             });
             assert_eq!(gone_at, Some(expected));
         }
     }
 
     #[test]
+    fn next_task_is_asked_for_the_read_that_a_stopped_one_has_not_reported() {
+        let mut shard = ShardState::new(Arc::default());
+        let out = &mut Outbox::new();
+        for now in [0, 50] {
+            shard.on_tick(at(now), true, PrimaryStatus::Replaced, out);
+        }
+        assert_eq!(outputs(out), [Output::ReportRead]);
+
+        shard.stop(&Cause::new(redlock_core::CauseKind::Closed), out);
+        shard.on_tick(at(100), true, PrimaryStatus::Replaced, out);
+        assert_eq!(outputs(out), [Output::ReportRead]);
+    }
+
+    #[test]
     fn idle_primary_is_probed_until_a_probe_is_redirected() {
-        let mut shard = ShardState::<()>::new();
+        let mut shard = ShardState::<()>::new(Arc::default());
         let release = RecentRelease {
             replied_at: at(0),
             request: delete(1, 1),

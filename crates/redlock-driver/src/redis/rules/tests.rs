@@ -15,11 +15,13 @@ use redlock_core::{Cause, CauseKind, Fault, Instant, Reply, Token, script};
 use super::pipeline::{BatchId, CallResult, Delivery, Entry, Repeat};
 use super::requests::repeated_releases::MAX_PENDING;
 use super::testing::at;
-use super::{MAX_RETIRED, MachineOptions, NodeMachine, Output, ServerKind, TICK_INTERVAL};
+use super::{
+    MAX_RETIRED, NodeKind, NodeMachine, Output, PrimaryStatus, RerouteScope, TICK_INTERVAL,
+};
 use crate::redis::connect::Resolved;
 use crate::redis::sentinel::{Primary, Verdict, View};
 use crate::redis::testing::{delayed_release, delete, extend, fenced, on_two_keys, set, words};
-use crate::request::{Request, RequestId, Role, SendOptions};
+use crate::request::{NodeSettings, Request, RequestId, Role, SendOptions};
 
 /// Names a request: its role as a number, and its token. Each token has one request of each role at
 /// most.
@@ -57,8 +59,8 @@ impl World {
         let is_unmanaged = seed.is_multiple_of(4);
         let machine = match seed % 4 {
             0 => NodeMachine::unmanaged(seed),
-            1 => started(ServerKind::Sentinel, seed),
-            _ => started(ServerKind::Standalone, seed),
+            1 => started(NodeKind::sentinel(), seed),
+            _ => started(NodeKind::Standalone, seed),
         };
         let connections = is_unmanaged
             .then_some((0, VecDeque::new()))
@@ -355,15 +357,17 @@ impl World {
                     .extend(self.machine.phase().is_down().then_some("down")),
                 Output::Failover { .. } => self.seen.extend(["failover"]),
                 Output::AskSentinels(_) => {
-                    self.seen
-                        .extend((self.machine.deferred().count() > 0).then_some("deferred reply"));
+                    self.seen.extend(
+                        (self.machine.kind().deferred().count() > 0).then_some("deferred reply"),
+                    );
                 }
                 Output::Left(..)
                 | Output::Redial { .. }
                 | Output::Redirected
-                | Output::Read
+                | Output::ReportRead
                 | Output::Moved
                 | Output::WaitRefused(_)
+                | Output::WaitAccepted
                 | Output::ReplicaOnline(_)
                 | Output::NotReplaced(_) => {}
             }
@@ -427,18 +431,15 @@ impl World {
     }
 }
 
-fn started<S>(server: ServerKind, seed: u64) -> NodeMachine<S> {
-    let mut machine = NodeMachine::new(MachineOptions {
-        server,
-        ..MachineOptions::default()
-    });
+fn started<S>(kind: NodeKind<S>, seed: u64) -> NodeMachine<S> {
+    let mut machine = NodeMachine::new(kind, NodeSettings::default(), Arc::default());
     machine.on_task_started(seed);
     machine
 }
 
 fn shard<S>() -> NodeMachine<S> {
     let last_id = Arc::default();
-    started(ServerKind::Shard { last_id }, 0)
+    started(NodeKind::shard(last_id), 0)
 }
 
 fn replies_of<S>(machine: &mut NodeMachine<S>) -> VecDeque<Delivery<S>> {
@@ -519,7 +520,7 @@ fn random_inputs_keep_the_rules() {
 
 #[test]
 fn pending_releases_are_bounded_and_end_when_their_keys_must_have_expired() {
-    let mut machine = NodeMachine::new(MachineOptions::default());
+    let mut machine = started(NodeKind::Standalone, 0);
     let send = |machine: &mut NodeMachine<()>, request: Request| {
         machine.send(at(0), request, (), SendOptions::default())
     };
@@ -539,7 +540,7 @@ fn pending_releases_are_bounded_and_end_when_their_keys_must_have_expired() {
 /// The task may get no processor between the end of the dial and its first write.
 #[test]
 fn request_that_has_its_connection_is_written_also_after_its_deadline() {
-    let mut machine = NodeMachine::new(MachineOptions::default());
+    let mut machine = started(NodeKind::Standalone, 0);
     machine.send(at(0), set(1, 100), (), SendOptions::default());
     machine.on_dialled(at(99), None, Resolved::default());
     machine.handle_timeout(at(101));
@@ -549,7 +550,7 @@ fn request_that_has_its_connection_is_written_also_after_its_deadline() {
 
 #[test]
 fn node_that_has_stopped_dialling_dials_for_a_release_that_times_out() {
-    let mut machine = NodeMachine::new(MachineOptions::default());
+    let mut machine = started(NodeKind::Standalone, 0);
     machine.send(at(0), extend(1, 100), (), SendOptions::default());
     machine.send(at(0), delete(2, 20_000), (), SendOptions::default());
     machine.on_dialled(at(0), None, Resolved::default());
@@ -573,7 +574,7 @@ fn node_that_has_stopped_dialling_dials_for_a_release_that_times_out() {
 #[test]
 fn connections_that_were_opened_together_are_replaced_at_different_times() {
     let seconds = (0..64).map(|seed| {
-        let mut machine = started(ServerKind::Standalone, seed);
+        let mut machine = started(NodeKind::Standalone, seed);
         machine.send(Instant::EPOCH, extend(1, 100), (), SendOptions::default());
         machine.on_dialled(Instant::EPOCH, None, Resolved::default());
 
@@ -594,7 +595,7 @@ fn acquire_does_not_move_to_another_primary_behind_its_release() {
     old.on_release_sent(delete(1, 10).token.unwrap());
 
     let mut new = shard();
-    for rerouted in old.take_rerouted(true, |_| true) {
+    for rerouted in old.take_rerouted(RerouteScope::All, |_| true) {
         new.adopt(at(0), rerouted.entry);
     }
 
@@ -612,13 +613,22 @@ fn repeated_release_stays_at_the_target_of_an_ask_until_that_is_replaced() {
     entry.asking = true;
     machine.adopt(at(0), entry);
 
-    let mut leaves = |tick: u32, is_replaced, task_runs| {
-        machine.on_tick(Instant::from_epoch(tick * TICK_INTERVAL), is_replaced);
-        while task_runs && machine.poll_output().is_some() {}
-        !machine.take_rerouted(true, |_| true).is_empty()
+    let mut leaves = |tick: u32, status, task_runs| {
+        machine.on_tick(Instant::from_epoch(tick * TICK_INTERVAL), status, false);
+        while task_runs && let Some(output) = machine.poll_output() {
+            if output == Output::ReportRead {
+                machine.on_read();
+            }
+        }
+        !machine
+            .take_rerouted(RerouteScope::All, |_| true)
+            .is_empty()
     };
-    assert!(!(0..8).any(|tick| leaves(tick, false, true)));
+    assert!(!(0..8).any(|tick| leaves(tick, PrimaryStatus::Current, true)));
     // Ticks do not count while the task of the node does not run.
-    assert!(!(8..20).any(|tick| leaves(tick, true, false)));
-    assert_eq!((20..30).find(|tick| leaves(*tick, true, true)), Some(24));
+    assert!(!(8..20).any(|tick| leaves(tick, PrimaryStatus::Replaced, false)));
+    assert_eq!(
+        (20..30).find(|tick| leaves(*tick, PrimaryStatus::Replaced, true)),
+        Some(24)
+    );
 }

@@ -252,7 +252,7 @@ impl Member {
     }
 
     /// Notes that the primary refuses `WAIT`, or accepts it again.
-    pub(crate) fn on_wait_refused(&self, now: Instant, refusal: Option<Cause>) {
+    pub(crate) fn set_wait_refusal(&self, now: Instant, refusal: Option<Cause>) {
         lock(&self.group.state).warnings.set_wait_refusal(refusal);
         self.group.refresh(now);
     }

@@ -28,7 +28,9 @@ use redlock_core::{Cause, CauseKind, ConfigError, Instant, Party, Problem, print
 use self::group::Group;
 pub(crate) use self::group::Member;
 use self::queries::value_or_cause;
-pub(crate) use self::rules::evidence::{ConfirmationScope, Evidence, WaitPermission};
+pub(crate) use self::rules::evidence::{
+    ConfirmationScope, DeferredReply, DeferredReview, Evidence, WaitPermission,
+};
 pub(crate) use self::rules::failover::{FailoverState, ViewChange};
 use self::rules::primary::SentinelMachine;
 pub(crate) use self::rules::{Primary, Verdict, View, failover_cause};
@@ -284,7 +286,7 @@ impl Sentinels {
             let refusal = value_or_cause(reply, &self.0.primary)
                 .err()
                 .filter(is_refusal);
-            member.on_wait_refused(runtime.now(), refusal);
+            member.set_wait_refusal(runtime.now(), refusal);
         }
 
         let group = member.group();

@@ -45,7 +45,7 @@ pub(super) async fn dial<R: Connect>(
         machine.on_dial_started(progress.clone());
         machine.connect_timeout()
     });
-    let replicas = options.replicas;
+    let replicas = options.settings.replicas;
     let named = &match endpoint {
         Endpoint::Sentinel(sentinels) => {
             Some((sentinels, named_primary(&shared, sentinels, limit).await?))
@@ -73,7 +73,7 @@ pub(super) async fn dial<R: Connect>(
         if replicas > 0 {
             refuse_proxy_pool(&connection).await?;
         }
-        let uptime = if options.restart_guard.is_some() {
+        let uptime = if options.settings.restart_guard.is_some() {
             Some(query_uptime(&connection).await?)
         } else {
             None

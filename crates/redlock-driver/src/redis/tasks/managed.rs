@@ -8,11 +8,11 @@ use futures_channel::oneshot;
 use redlock_core::{Cause, CommandId, Fault, Instant, Reply};
 
 use super::node_task::{self, no_runtime};
-use super::shared::{ManagedOptions, Router, ShardLink, Shared, Sink, deliver};
+use super::shared::{ManagedOptions, Router, Shared, Sink, deliver};
 use crate::redis::connect::{DIAL_TIMEOUT, Progress, within};
 use crate::redis::endpoint::Endpoint;
-use crate::redis::rules::NodeMachine;
 use crate::redis::rules::pipeline::Entry;
+use crate::redis::rules::{NodeKind, NodeMachine};
 use crate::redis::socket::Connect;
 use crate::request::{
     HealthTracker, KeyWatch, OpenReleases, ReplySink, Request, RequestId, Role, SendOptions,
@@ -32,8 +32,14 @@ impl<R: Connect> ManagedConnection<R> {
         name: Arc<str>,
         options: ManagedOptions,
     ) -> Arc<Self> {
-        let shard_link = None;
-        let shared = Shared::new(runtime, endpoint.into(), name, options, shard_link);
+        let endpoint = endpoint.into();
+        let kind = match endpoint {
+            Endpoint::Sentinel(_) => NodeKind::sentinel(),
+            // The primaries of a cluster get their nodes from `for_shard`.
+            Endpoint::Server(_) | Endpoint::Cluster(..) => NodeKind::Standalone,
+        };
+
+        let shared = Shared::new(runtime, endpoint, name, options, kind);
         Arc::new(Self(Arc::new(shared)))
     }
 
@@ -260,9 +266,9 @@ impl<R: Connect> ManagedConnection<R> {
             health,
             ..self.0.options.clone()
         };
-        let shard = Some(ShardLink { router, last_id });
-        let shared = Shared::new(self.0.runtime.clone(), endpoint, name, options, shard);
-        Arc::new(Self(Arc::new(shared)))
+        let kind = NodeKind::shard(last_id);
+        let shared = Shared::new(self.0.runtime.clone(), endpoint, name, options, kind);
+        Arc::new(Self(Arc::new(shared.with_router(router))))
     }
 
     pub(crate) fn runtime(&self) -> &R {

@@ -345,17 +345,14 @@ impl<R: Connect> NodeTask<R> {
                         sentinels.cover(reply_at);
                     }
                 }
-                Output::WaitRefused(error) => {
-                    if let Some(member) = self.sentinels.as_ref().and_then(|it| it.member.as_ref())
-                    {
-                        member.on_wait_refused(self.shared.runtime.now(), error);
-                    }
+                Output::WaitRefused(cause) => {
+                    self.tell_sentinels(|member, now| member.set_wait_refusal(now, Some(cause)));
+                }
+                Output::WaitAccepted => {
+                    self.tell_sentinels(|member, now| member.set_wait_refusal(now, None));
                 }
                 Output::ReplicaOnline(name) => {
-                    if let Some(member) = self.sentinels.as_ref().and_then(|it| it.member.as_ref())
-                    {
-                        member.on_replica_online(self.shared.runtime.now(), &name);
-                    }
+                    self.tell_sentinels(|member, now| member.on_replica_online(now, &name));
                 }
                 Output::Close(generation) => self.close(generation),
                 // The watches of keys go on until `end_watches_if_moved` has compared their server
@@ -367,11 +364,20 @@ impl<R: Connect> NodeTask<R> {
                 | Output::Failover { .. } => {
                     self.shared.tracking.disconnect();
                 }
-                // This only makes the task run: each poll reads before it takes any output.
-                Output::Read => {}
+                // Each poll reads before it takes any output.
+                Output::ReportRead => self.shared.lock().machine.on_read(),
                 // These are only logged.
                 Output::Health(_) | Output::NotReplaced(_) | Output::Redial { .. } => {}
             }
+        }
+    }
+
+    /// Passes a finding to the group that follows the sentinels, if the node has joined one.
+    fn tell_sentinels(&self, tell: impl FnOnce(&Member, Instant)) {
+        if let Some(sentinels) = &self.sentinels
+            && let Some(member) = &sentinels.member
+        {
+            tell(member, self.shared.runtime.now());
         }
     }
 
@@ -502,9 +508,10 @@ fn log(node: &str, output: &Output) {
         Output::Dial
         | Output::CancelDial
         | Output::Redirected
-        | Output::Read
+        | Output::ReportRead
         | Output::AskSentinels(_)
         | Output::WaitRefused(_)
+        | Output::WaitAccepted
         | Output::ReplicaOnline(_)
         | Output::Close(_) => {}
     }

@@ -1,10 +1,8 @@
 //! The machine of a node behind its mutex, shared by the callers and the task.
 
 use std::collections::VecDeque;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Instant};
 
@@ -13,18 +11,16 @@ use super::replies::BatchCall;
 use super::task_state::TaskState;
 use crate::redis::endpoint::Endpoint;
 use crate::redis::rules::pipeline::{Batch, CallResult, Delivery};
-use crate::redis::rules::{MachineOptions, NodeMachine, ServerKind};
+use crate::redis::rules::{NodeKind, NodeMachine};
 use crate::redis::socket::{Connect, Connection as _};
 use crate::redis::tracking::TrackingConnection;
-use crate::request::{HealthTracker, LeftoverReleases, ReplySink};
+use crate::request::{HealthTracker, LeftoverReleases, NodeSettings, ReplySink};
 use crate::runtime::lock;
 
-/// The settings of a node whose connections the driver opens.
+/// What a node whose connections the driver opens gets from its manager.
 #[derive(Clone, Default)]
 pub(crate) struct ManagedOptions {
-    pub(crate) restart_guard: Option<Duration>,
-    /// How many replicas must confirm a write.
-    pub(crate) replicas: u32,
+    pub(crate) settings: NodeSettings,
     pub(crate) health: Arc<HealthTracker>,
     pub(crate) leftovers: Arc<LeftoverReleases>,
 }
@@ -38,13 +34,6 @@ pub(super) struct Shared<R: Connect> {
     /// Set if the server is a primary of a cluster.
     pub(super) router: Option<Weak<dyn Router>>,
     state: Mutex<ManagedState<R::Connection>>,
-}
-
-/// What the node of one primary shares with the rest of its cluster.
-pub(super) struct ShardLink {
-    pub(super) router: Weak<dyn Router>,
-    /// The id of the last request to any primary.
-    pub(super) last_id: Arc<AtomicU64>,
 }
 
 /// Passes requests between the primaries of a cluster.
@@ -69,13 +58,13 @@ pub(super) type Sink = Arc<dyn ReplySink>;
 pub(super) type Locked<'a, R> = MutexGuard<'a, ManagedState<<R as Connect>::Connection>>;
 
 impl<R: Connect> Shared<R> {
-    /// Makes the state of a node that has no task yet. `shard` is set for a primary of a cluster.
+    /// Makes the state of a node that has no task yet.
     pub(super) fn new(
         runtime: R,
         endpoint: Endpoint,
         name: Arc<str>,
         options: ManagedOptions,
-        shard: Option<ShardLink>,
+        kind: NodeKind<Sink>,
     ) -> Self {
         let tracking = Arc::new(TrackingConnection::new(
             runtime.clone(),
@@ -83,19 +72,8 @@ impl<R: Connect> Shared<R> {
             Arc::clone(&name),
         ));
 
-        let router = shard.as_ref().map(|shard| Weak::clone(&shard.router));
-        let server = match (shard, &endpoint) {
-            (Some(ShardLink { last_id, .. }), _) => ServerKind::Shard { last_id },
-            (None, Endpoint::Sentinel(_)) => ServerKind::Sentinel,
-            (None, _) => ServerKind::Standalone,
-        };
-        let machine = NodeMachine::new(MachineOptions {
-            server,
-            is_tls: endpoint.is_tls(),
-            restart_guard: options.restart_guard,
-            replicas: options.replicas,
-            health: Arc::clone(&options.health),
-        });
+        let health = Arc::clone(&options.health);
+        let machine = NodeMachine::new(kind, options.settings, health).with_tls(endpoint.is_tls());
 
         let state = Mutex::new(ManagedState {
             machine,
@@ -109,8 +87,16 @@ impl<R: Connect> Shared<R> {
             name,
             options,
             tracking,
-            router,
+            router: None,
             state,
+        }
+    }
+
+    /// Sets the cluster that takes the requests for other primaries.
+    pub(super) fn with_router(self, router: Weak<dyn Router>) -> Self {
+        Self {
+            router: Some(router),
+            ..self
         }
     }
 
@@ -129,9 +115,13 @@ impl<R: Connect> Shared<R> {
 
     /// Lets the cluster take the requests that belong to another primary.
     pub(super) fn reroute(&self) {
-        let (Some(router), Endpoint::Cluster(_, primary)) = (&self.router, &self.endpoint) else {
+        let Some(router) = &self.router else {
             return;
         };
+        let Endpoint::Cluster(_, primary) = &self.endpoint else {
+            return;
+        };
+
         match router.upgrade() {
             Some(router) => router.reroute(primary),
             None => self.input(|machine, _| machine.fail_rerouted(&Cause::new(CauseKind::Closed))),

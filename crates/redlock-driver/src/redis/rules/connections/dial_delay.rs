@@ -12,6 +12,7 @@ use crate::redis::connect::backoff;
 
 /// The delay of a dial while a reply is late: as long as the server has lately taken for a dial, or
 /// twice as long as for a reply. It is zero without TLS, and at most [`backoff::BACKGROUND`].
+#[derive(Default)]
 pub(crate) struct DialDelay {
     is_tls: bool,
     longest: Option<MeasuredDelay>,

@@ -1,6 +1,6 @@
 //! A request at its node, with what its earlier tries may have done.
 //!
-//! A try ends as an [`EndedTry`]. If it may have been executed, it leaves a *doubt*. The only ways
+//! If an [`EndedTry`] may have been executed, it leaves a *doubt*. The only ways
 //! from there to another try keep the doubt, and the only way to the caller applies it. So "may
 //! have been executed" never turns into "not executed".
 
@@ -92,6 +92,11 @@ impl Repeat {
             give_up_at,
             failures: 0,
         })
+    }
+
+    /// Returns how many of so many failures are followed by a pause: all but the first two.
+    pub(crate) const fn pauses_after(failures: u32) -> u32 {
+        failures.saturating_sub(2)
     }
 }
 
@@ -212,7 +217,9 @@ impl<S> Entry<S> {
     /// however long its pause is.
     fn has_time_to_repeat(&self, now: Instant) -> bool {
         let failures = self.repeat.as_ref().map_or(0, |repeat| repeat.failures);
-        let pause = backoff::pause(failures.saturating_sub(1), backoff::NEEDED, u64::MAX);
+        // The try that has just failed is not counted yet.
+        let pauses = Repeat::pauses_after(failures.saturating_add(1));
+        let pause = backoff::pause(pauses, backoff::NEEDED, u64::MAX);
         self.request.deadline.saturating_since(now) > pause.saturating_add(self.reply_timeout / 2)
     }
 

@@ -69,6 +69,8 @@ pub(crate) enum AfterTry {
 pub(crate) enum LastTry {
     Replied,
     NoReply,
+    /// Another primary of the cluster has passed it on. That does not lengthen its pauses.
+    Rerouted,
 }
 
 /// Which releases are repeated.
@@ -243,14 +245,18 @@ impl<S> PendingReleases<S> {
             .repeat
             .get_or_insert_with(|| Repeat::until(key_expiry));
 
+        repeat.failures = match last_try {
+            LastTry::Replied | LastTry::NoReply => repeat.failures.saturating_add(1),
+            // Only the failure that has made it pending counts.
+            LastTry::Rerouted => repeat.failures.max(1),
+        };
+
         let max_pause = match last_try {
-            LastTry::Replied => backoff::NEEDED,
+            LastTry::Replied | LastTry::Rerouted => backoff::NEEDED,
             LastTry::NoReply => backoff::BACKGROUND,
         };
-        // `failures` is 0 and 1 for the first two repetitions. Both become 0, which means no pause.
-        let pause = jitter.draw_pause(repeat.failures.saturating_sub(1), max_pause);
+        let pause = jitter.draw_pause(Repeat::pauses_after(repeat.failures), max_pause);
         let due_at = now.saturating_add(pause);
-        repeat.failures = repeat.failures.saturating_add(1);
 
         // Without a connection, the release is sent when there is one again. Until then, a timeout
         // serves only to give it up when its key has expired.

@@ -23,7 +23,8 @@ use redlock_core::{Instant, Reply};
 
 use self::coverage::ReportCoverage;
 pub(crate) use self::coverage::WaitPermission;
-use self::deferred_reply::{DeferredReply, ExpiredReply};
+pub(crate) use self::deferred_reply::DeferredReply;
+use self::deferred_reply::ExpiredReply;
 use self::wait_timeout::wait_timeout;
 use super::View;
 use super::replicas::{Candidates, Write, WriteKind};

@@ -5,6 +5,7 @@ use redlock_core::Config;
 use super::*;
 use crate::api::manager::Manager;
 use crate::redis::testing::delayed_release;
+use crate::request::NodeSettings;
 
 /// Replies to the last commands of a connection.
 async fn reply<const N: usize>(server: &FakeServer, connection: usize, values: [Value; N]) {
@@ -19,7 +20,10 @@ async fn written(request: &Request) -> (FakeServer, Arc<ManagedConnection<FakeSe
     let (server, node) = rig_with(
         [],
         ManagedOptions {
-            replicas: 2,
+            settings: NodeSettings {
+                replicas: 2,
+                ..NodeSettings::default()
+            },
             ..ManagedOptions::default()
         },
     );
@@ -123,7 +127,10 @@ async fn nothing_is_sent_through_a_proxy_with_connections_of_its_own() {
         let (server, node) = rig_with(
             [],
             ManagedOptions {
-                replicas: 1,
+                settings: NodeSettings {
+                    replicas: 1,
+                    ..NodeSettings::default()
+                },
                 ..ManagedOptions::default()
             },
         );

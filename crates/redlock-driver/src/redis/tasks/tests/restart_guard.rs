@@ -9,6 +9,7 @@ use redlock_core::{CauseKind, Fault, Reply};
 use super::{ManagedOptions, Sent, after, rig_with, send, settle};
 use crate::redis::ManagedConnection;
 use crate::redis::testing::{FakeDial, FakeServer, delete, extend, fenced, set};
+use crate::request::NodeSettings;
 
 const GUARD: Duration = Duration::from_secs(30);
 
@@ -18,7 +19,10 @@ fn rig(
     rig_with(
         dials,
         ManagedOptions {
-            restart_guard: Some(GUARD),
+            settings: NodeSettings {
+                restart_guard: Some(GUARD),
+                ..NodeSettings::default()
+            },
             ..ManagedOptions::default()
         },
     )

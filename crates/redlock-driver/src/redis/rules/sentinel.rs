@@ -1,0 +1,216 @@
+//! Applies the last view of the sentinels to the replies and connections of one node.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use redlock_core::Instant;
+
+use super::connections::set::ConnectionSet;
+use super::outbox::{Outbox, Output};
+use super::pipeline::{BatchId, EndedTry, Entry, MAX_BATCH, Pipeline, ReplicaConfirmation};
+use super::requests::repeated_releases::PendingReleases;
+use super::requests::waiting::WaitingRequests;
+use crate::redis::sentinel::{
+    ConfirmationScope, DeferredReply, DeferredReview, Evidence, FailoverState, Verdict, View,
+    ViewChange, WaitPermission,
+};
+use crate::request::{NodeState, RequestId};
+
+/// What the machine of a node with sentinels knows beyond that of another server.
+///
+/// [`Evidence`] always decides by the view that [`FailoverState`] has taken last.
+pub(crate) struct SentinelState<S> {
+    failover: FailoverState,
+    evidence: Evidence<S>,
+}
+
+/// Failovers.
+impl<S> SentinelState<S> {
+    pub(super) fn new() -> Self {
+        Self {
+            failover: FailoverState::new(),
+            evidence: Evidence::new(),
+        }
+    }
+
+    /// Forgets what the sentinels have told an earlier task, because the new one asks them anew.
+    pub(super) fn on_task_started(&mut self) {
+        self.failover.forget_views();
+        self.evidence = Evidence::new();
+    }
+
+    /// Takes the next view, and returns how it differs from the last.
+    pub(super) fn on_view(&mut self, now: Instant, view: &View) -> ViewChange {
+        self.failover.on_view(now, view)
+    }
+
+    pub(super) const fn verdict(&self) -> &Verdict {
+        &self.failover.view().verdict
+    }
+
+    /// Returns whether a failover has been under way, or may have been, within the last `span`.
+    pub(super) fn had_failover(
+        &self,
+        now: Instant,
+        span: Duration,
+        primary: &NodeState,
+        connections: &ConnectionSet<S>,
+    ) -> bool {
+        let confirming_since = connections.current().and_then(Pipeline::confirming_since);
+        self.failover.had_failover(now, span, primary)
+            || self.evidence.was_missing(now, span, confirming_since)
+    }
+}
+
+/// Deferred replies.
+impl<S> SentinelState<S> {
+    /// Returns whether a reply that was just read has to wait for evidence.
+    #[inline]
+    pub(super) fn must_defer(&self, now: Instant, batch: BatchId, ended: &EndedTry<S>) -> bool {
+        self.evidence
+            .must_defer(now, self.failover.view(), batch, ended)
+    }
+
+    pub(super) fn defer(&mut self, now: Instant, batch: BatchId, ended: EndedTry<S>) {
+        self.evidence.defer(now, batch, ended);
+    }
+
+    /// Takes out the replies that have their evidence, and asks for a timeout for the others.
+    pub(super) fn take_counted(
+        &mut self,
+        now: Instant,
+        out: &mut Outbox<S>,
+    ) -> Vec<DeferredReply<S>> {
+        let counted = self.evidence.take_counted(now, self.failover.view());
+        if let Some(review_at) = self.next_review() {
+            out.wake_at(review_at);
+        }
+        counted
+    }
+
+    /// Begins a review if one is due. See [`Evidence::review`].
+    pub(super) fn review(
+        &mut self,
+        now: Instant,
+        connections: &ConnectionSet<S>,
+    ) -> Option<DeferredReview<S>> {
+        let current = connections.current().map(Pipeline::generation);
+        self.evidence.review(now, self.failover.view(), current)
+    }
+
+    pub(super) const fn next_review(&self) -> Option<Instant> {
+        self.evidence.next_review()
+    }
+
+    /// Drops the reply to a request that its caller does not wait for any more. Returns its sink.
+    pub(super) fn cancel(&mut self, id: RequestId, releases: &mut PendingReleases<S>) -> Option<S> {
+        let deferred = self.evidence.remove(id)?;
+        let read_at = deferred.read_at();
+        let ended = deferred.into_ended_try();
+
+        // If it is that of a release, a failover may still undo the release.
+        releases.remember(read_at, &ended);
+        ended.into_sink()
+    }
+
+    /// Takes out all replies, because the node leaves its primary. None of them counts.
+    pub(super) fn take_all(&mut self) -> VecDeque<DeferredReply<S>> {
+        self.evidence.take_all()
+    }
+
+    /// Returns the requests whose replies are deferred.
+    #[inline]
+    pub(super) fn deferred(&self) -> impl ExactSizeIterator<Item = &Entry<S>> {
+        self.evidence.entries()
+    }
+
+    pub(super) fn has_deferred(&self) -> bool {
+        !self.evidence.is_empty()
+    }
+
+    /// Returns whether replicas may yet have to confirm a write on this connection.
+    pub(super) fn needs_connection(&self, generation: u64) -> bool {
+        self.evidence.has_reply_from(generation)
+    }
+}
+
+/// Asking sentinels and replicas.
+impl<S> SentinelState<S> {
+    /// Asks for evidence ahead of a write, so that it comes together with the replies.
+    #[inline]
+    pub(super) fn before_write(
+        &mut self,
+        now: Instant,
+        connections: &mut ConnectionSet<S>,
+        waiting: &WaitingRequests<S>,
+        out: &mut Outbox<S>,
+    ) {
+        let reply_at = now.saturating_add(self.failover.view().reply_time);
+        self.ask_sentinels(now, reply_at, connections, out);
+        self.ask_replicas(now, ConfirmationScope::All, connections, waiting);
+    }
+
+    /// Asks for reports that cover a reply which was read at `reply_at`, or is expected then.
+    pub(super) fn ask_sentinels(
+        &mut self,
+        now: Instant,
+        reply_at: Instant,
+        connections: &ConnectionSet<S>,
+        out: &mut Outbox<S>,
+    ) {
+        let view = self.failover.view();
+        let generation = connections.last_generation();
+        if let Some(until) = self.evidence.plan_query(now, view, generation, reply_at) {
+            out.push_unless_repeated(Output::AskSentinels(until));
+        }
+    }
+
+    /// Puts a confirmation query behind the requests of each connection that needs one.
+    pub(super) fn ask_replicas(
+        &self,
+        now: Instant,
+        scope: ConfirmationScope,
+        connections: &mut ConnectionSet<S>,
+        waiting: &WaitingRequests<S>,
+    ) {
+        let view = self.failover.view();
+        let last_generation = connections.last_generation();
+
+        for connection in connections.iter_mut() {
+            // Only the connection in use takes waiting requests into the batch with the query.
+            let is_in_use = connection.generation() == last_generation;
+            let count = if is_in_use { MAX_BATCH } else { 0 };
+            let joining = waiting.entries().iter().take(count);
+
+            let query = self
+                .evidence
+                .next_confirmation(now, view, scope, connection, joining);
+            if let Some(query) = query {
+                connection.plan_confirmation(query);
+            }
+        }
+    }
+
+    /// Takes the confirmation at the end of a batch, and passes on what other nodes must know too.
+    pub(super) fn on_confirmation(
+        &mut self,
+        now: Instant,
+        batch: BatchId,
+        confirmation: ReplicaConfirmation,
+        out: &mut Outbox<S>,
+    ) {
+        let view = self.failover.view();
+        let findings = self
+            .evidence
+            .on_confirmation(now, view, batch, confirmation);
+
+        for name in findings.seen_again {
+            out.push(Output::ReplicaOnline(name));
+        }
+        match findings.wait {
+            WaitPermission::Refused(cause) => out.push(Output::WaitRefused(cause)),
+            WaitPermission::Restored => out.push(Output::WaitAccepted),
+            WaitPermission::Unchanged => {}
+        }
+    }
+}
