@@ -24,7 +24,7 @@ mod tasks;
 pub(crate) mod testing;
 mod tracking;
 
-pub(crate) use self::cluster::{ClusterConnection, Members, Trackers};
+pub(crate) use self::cluster::{ClusterConnection, ClusterHealth, Members};
 pub use self::codec::PackedPipeline;
 pub use self::connect::{CredentialsFn, credentials_fn};
 pub(crate) use self::connect::{Deployment, Server, has_password_option, node_name, usable};

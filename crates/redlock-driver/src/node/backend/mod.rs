@@ -33,7 +33,7 @@ use self::in_memory::LastRestart;
 pub(super) use self::per_runtime::PerRuntime;
 pub(super) use self::user_connection::UserConnection;
 pub(super) use self::user_transport::UserTransport;
-use crate::redis::Trackers;
+use crate::redis::ClusterHealth;
 use crate::redis::socket::AnyConnection;
 use crate::request::{
     HealthTracker, KeyWatch, LeftoverReleases, NodeSettings, NodeState, OpenReleases, ReplySink,
@@ -127,7 +127,7 @@ pub(super) struct BackendOptions {
 #[derive(Clone, Default)]
 pub(super) struct SharedHealth {
     server: Arc<HealthTracker>,
-    shards: Arc<Trackers>,
+    shards: Arc<ClusterHealth>,
     /// `None` if the requests go on through another node, which sees their replies.
     observer: Option<Arc<Observer>>,
     last_restart: Arc<LastRestart>,

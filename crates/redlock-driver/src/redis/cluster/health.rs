@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use redlock_core::{Instant, Party};
 
-use super::router::ClusterConnection;
+use super::members::Members;
 use super::shards::ShardAddress;
-use crate::redis::socket::Connect;
-use crate::request::{HealthTracker, NodeState, Request};
+use crate::request::{HealthTracker, NodeState};
 use crate::runtime::lock;
 
 /// The tracker of each primary that has had a request. No other lock is taken under its lock.
-pub(crate) type Trackers = Mutex<BTreeMap<ShardAddress, Arc<HealthTracker>>>;
+#[derive(Default)]
+pub(crate) struct ClusterHealth {
+    trackers: Mutex<BTreeMap<ShardAddress, Arc<HealthTracker>>>,
+}
 
 /// Orders the states of shards. The greatest stands for the cluster.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -33,12 +35,17 @@ impl StateRank {
     }
 }
 
-impl<R: Connect> ClusterConnection<R> {
+impl ClusterHealth {
+    /// Returns the tracker of a primary, and makes it if there is none.
+    pub(super) fn tracker(&self, primary: &ShardAddress) -> Arc<HealthTracker> {
+        Arc::clone(lock(&self.trackers).entry(primary.clone()).or_default())
+    }
+
     /// Returns the state of the shard that has been down for the longest time. If none is down, the
     /// cluster is connected as soon as one shard is.
-    pub(crate) fn state(&self, now: Instant) -> NodeState {
+    pub(super) fn state(&self, now: Instant, members: &Members) -> NodeState {
         let states = self
-            .current_trackers()
+            .current(members)
             .into_iter()
             .map(|(primary, it)| (primary, it.state(now)));
         let worst = states.max_by_key(|(_, state)| StateRank::of(state));
@@ -52,20 +59,16 @@ impl<R: Connect> ClusterConnection<R> {
         }
     }
 
-    /// Sends a read also to the other shards that are down. A service that reports an outage may
-    /// get no more requests for their keys, and would never learn that they are back. Their reply
-    /// is `MOVED`.
-    pub(super) fn probe_down_shards(self: &Arc<Self>, read: &Request) {
-        let owner = self.owner(&read.key);
-        for (primary, tracker) in self.current_trackers() {
-            if primary != owner && tracker.is_down() {
-                self.shard(primary).probe(read);
-            }
-        }
+    /// Returns the primaries that have slots and are down.
+    pub(super) fn down(&self, members: &Members) -> impl Iterator<Item = ShardAddress> {
+        self.current(members)
+            .into_iter()
+            .filter(|(_, tracker)| tracker.is_down())
+            .map(|(primary, _)| primary)
     }
 
     /// Ends the outage of a primary whose node is dropped, because it has no slots.
-    pub(super) fn on_shard_dropped(&self, now: Instant, primary: &ShardAddress) {
+    pub(super) fn on_shard_dropped(&self, now: Instant, members: &Members, primary: &ShardAddress) {
         let tracker = lock(&self.trackers).get(primary).cloned();
         let event = tracker.and_then(|tracker| match primary {
             Some(_) => tracker.on_replaced(now),
@@ -73,27 +76,27 @@ impl<R: Connect> ClusterConnection<R> {
             None => tracker.on_connected(now),
         });
         if let Some(event) = event {
-            event.log(&primary.clone().unwrap_or_else(|| self.members.name()));
+            event.log(&primary.clone().unwrap_or_else(|| members.name()));
         }
 
-        self.drop_unused_trackers();
+        self.drop_unused(members);
     }
 
     /// Drops the trackers of former primaries, unless the node of a queue or of another runtime
     /// still has them.
-    fn drop_unused_trackers(&self) {
+    fn drop_unused(&self, members: &Members) {
         // These references keep the trackers of the current primaries, also of those without a
         // node.
-        let current = self.current_trackers();
+        let current = self.current(members);
         lock(&self.trackers).retain(|_, tracker| Arc::strong_count(tracker) > 1);
         drop(current);
     }
 
     /// Returns the trackers of the primaries that have slots. Until there is a map, that of the
     /// search for one stands for them.
-    fn current_trackers(&self) -> Vec<(ShardAddress, Arc<HealthTracker>)> {
+    fn current(&self, members: &Members) -> Vec<(ShardAddress, Arc<HealthTracker>)> {
         let all = lock(&self.trackers).clone();
-        let map = self.members.map();
+        let map = members.map();
 
         let is_current = |primary: &ShardAddress| match primary {
             Some(primary) => map.is_primary(primary),

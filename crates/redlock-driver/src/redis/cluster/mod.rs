@@ -17,7 +17,7 @@ mod router;
 mod shards;
 mod slot_rules;
 
-pub(crate) use self::health::Trackers;
+pub(crate) use self::health::ClusterHealth;
 pub(crate) use self::members::Members;
 pub(crate) use self::router::ClusterConnection;
 pub(crate) use self::slot_rules::{Redirect, hash_slot};

@@ -106,7 +106,8 @@ impl<R: Connect> ClusterConnection<R> {
         let shards = lock(&self.shards).prune(now, &self.members)?;
         for shard in shards.removed {
             shard.node.close();
-            self.on_shard_dropped(now, &shard.primary);
+            self.health
+                .on_shard_dropped(now, &self.members, &shard.primary);
         }
 
         let has_manager = Arc::strong_count(self) > MONITOR_REFERENCES;

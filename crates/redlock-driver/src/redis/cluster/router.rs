@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use redlock_core::Instant;
 
 use super::Members;
-use super::health::Trackers;
+use super::health::ClusterHealth;
 use super::shards::{ShardAddress, Shards};
 use super::slot_rules::{Redirect, hash_slot};
 use crate::redis::endpoint::Endpoint;
@@ -18,7 +18,9 @@ use crate::redis::rules::pipeline::Entry;
 use crate::redis::rules::{RerouteScope, Rerouted};
 use crate::redis::socket::Connect;
 use crate::redis::tasks::{ManagedConnection, ManagedOptions, Router};
-use crate::request::{KeyWatch, OpenReleases, ReplySink, Request, RequestId, Role, SendOptions};
+use crate::request::{
+    KeyWatch, NodeState, OpenReleases, ReplySink, Request, RequestId, Role, SendOptions,
+};
 use crate::runtime::lock;
 
 /// The primaries of a cluster. Each has its own connection, limits and restart guard, so one that
@@ -31,7 +33,7 @@ pub(crate) struct ClusterConnection<R: Connect> {
     /// The id of the last request. All shards share it, so a request keeps its id when it moves.
     pub(super) last_id: Arc<AtomicU64>,
     pub(super) has_monitor: AtomicBool,
-    pub(super) trackers: Arc<Trackers>,
+    pub(super) health: Arc<ClusterHealth>,
 }
 
 impl<R: Connect> ClusterConnection<R> {
@@ -40,7 +42,7 @@ impl<R: Connect> ClusterConnection<R> {
         runtime: R,
         members: Arc<Members>,
         options: ManagedOptions,
-        trackers: Arc<Trackers>,
+        health: Arc<ClusterHealth>,
     ) -> Arc<Self> {
         let any_member = Endpoint::Cluster(Arc::clone(&members), None);
         let template = ManagedConnection::new(runtime, any_member, members.name(), options);
@@ -51,7 +53,7 @@ impl<R: Connect> ClusterConnection<R> {
             shards: Mutex::new(Shards::new()),
             last_id: Arc::default(),
             has_monitor: AtomicBool::new(false),
-            trackers,
+            health,
         })
     }
 
@@ -70,8 +72,6 @@ impl<R: Connect> ClusterConnection<R> {
         if request.is_script() && request.role != Role::Extend {
             add_missing_key(&mut request);
         }
-        // A shard that is down may get no more requests for its own keys. A copy of a read finds
-        // out whether it is back.
         if request.is_read() {
             self.probe_down_shards(&request);
         }
@@ -92,6 +92,22 @@ impl<R: Connect> ClusterConnection<R> {
         drop(node);
         self.start_monitor();
         Ok(id)
+    }
+
+    /// Sends a read also to the other shards that are down. A service that reports an outage may
+    /// get no more requests for their keys, and would never learn that they are back. Their reply
+    /// is `MOVED`.
+    fn probe_down_shards(self: &Arc<Self>, read: &Request) {
+        let owner = self.owner(&read.key);
+        for primary in self.health.down(&self.members) {
+            if primary != owner {
+                self.shard(primary).probe(read);
+            }
+        }
+    }
+
+    pub(crate) fn state(&self, now: Instant) -> NodeState {
+        self.health.state(now, &self.members)
     }
 
     /// Cancels a request at all shards, because it may have moved. Few requests are cancelled.
@@ -164,7 +180,7 @@ impl<R: Connect> ClusterConnection<R> {
     pub(super) fn new_node(self: &Arc<Self>, primary: ShardAddress) -> Arc<ManagedConnection<R>> {
         let name = primary.clone().unwrap_or_else(|| self.members.name());
         let router: Weak<Self> = Arc::downgrade(self);
-        let health = Arc::clone(lock(&self.trackers).entry(primary.clone()).or_default());
+        let health = self.health.tracker(&primary);
         let endpoint = Endpoint::Cluster(Arc::clone(&self.members), primary);
         self.template
             .for_shard(endpoint, name, router, Arc::clone(&self.last_id), health)

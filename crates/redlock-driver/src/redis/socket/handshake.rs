@@ -16,8 +16,8 @@ use redis::{Client, RedisError, RedisResult};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::multiplexed::{dial_settings, without_names};
+use super::pushes::PushSender;
 use super::stream::StreamConnection;
-use super::traits::PushSender;
 use crate::redis::codec::MAX_CLIENTS;
 use crate::runtime::{Runtime, fork, timeout};
 

@@ -4,6 +4,7 @@
 mod handshake;
 #[cfg(feature = "aio")]
 mod multiplexed;
+mod pushes;
 mod route;
 #[cfg(feature = "smol-io")]
 pub mod smol;
@@ -15,10 +16,11 @@ mod traits;
 pub use self::handshake::{handshake, happy_eyeballs, listen, set_tcp_options};
 #[cfg(feature = "aio")]
 pub use self::multiplexed::{AdapterConnection, dial, dial_route, dial_settings};
+pub use self::pushes::PushSender;
 pub use self::route::{LookUp, Route, system_look_up};
 #[cfg(feature = "aio")]
 pub use self::stream::StreamConnection;
 #[cfg(feature = "aio")]
 pub use self::traits::AioConnection;
 pub(crate) use self::traits::ROOM_FOR_ACQUIRES;
-pub use self::traits::{AnyConnection, Connect, Connection, MAX_UNANSWERED, PushSender};
+pub use self::traits::{AnyConnection, Connect, Connection, MAX_UNANSWERED};

@@ -7,7 +7,7 @@ use std::{fmt, io};
 use futures_util::future::BoxFuture;
 use redlock_core::ConnectStep;
 
-use super::traits::PushSender;
+use super::pushes::PushSender;
 use crate::runtime::on_thread;
 
 /// Asks the system for the addresses of a host, and goes on while it is not polled. For the crates

@@ -18,8 +18,8 @@ use tokio_util::compat::{Compat, FuturesAsyncReadCompatExt as _};
 
 use super::handshake::{handshake, happy_eyeballs, listen, set_tcp_options};
 use super::multiplexed::{AdapterConnection, dial, dial_route, dial_settings};
+use super::pushes::PushSender;
 use super::route::{Route, system_look_up};
-use super::traits::PushSender;
 use crate::runtime::Runtime;
 
 /// Waits until `deadline` on the clock of `runtime`, or a little longer.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
-use redis::PushInfo;
 
+use super::pushes::PushSender;
 use super::route::{LookUp, Route};
 use crate::redis::codec::PackedPipeline;
 use crate::runtime::Runtime;
@@ -277,39 +277,5 @@ where
                 .req_packed_commands(&pipeline, 0, pipeline.len())
                 .await
         }
-    }
-}
-
-/// Receives the server's push messages. Cheap to clone.
-#[derive(Clone)]
-pub struct PushSender(Arc<dyn Fn(PushInfo) + Send + Sync>);
-
-impl PushSender {
-    /// Passes each message to `take`, which must not block.
-    #[must_use]
-    pub fn new(take: impl Fn(PushInfo) + Send + Sync + 'static) -> Self {
-        Self(Arc::new(take))
-    }
-
-    /// Passes on one message. Call it in the order in which the server sent the messages. If a
-    /// connection notices that it is closed, it passes on a
-    /// [`PushKind::Disconnection`](redis::PushKind::Disconnection).
-    pub fn push(&self, message: PushInfo) {
-        (self.0)(message);
-    }
-}
-
-/// For connections of the `redis` crate.
-#[cfg(feature = "aio")]
-impl redis::aio::AsyncPushSender for PushSender {
-    fn send(&self, message: PushInfo) -> Result<(), redis::aio::SendError> {
-        self.push(message);
-        Ok(())
-    }
-}
-
-impl fmt::Debug for PushSender {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PushSender").finish_non_exhaustive()
     }
 }
