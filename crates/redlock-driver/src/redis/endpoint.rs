@@ -7,12 +7,13 @@ use redis::Client;
 use redlock_core::{Cause, Party};
 
 use super::cluster::Members;
+use super::connect::Purpose;
 use super::connect::dial::{Attempt, Steps};
 use super::connect::server::Server;
 use super::connect::url::is_tls;
 use super::sentinel::Sentinels;
 use crate::redis::cluster::hash_slot;
-use crate::redis::socket::{Connect, PushSender};
+use crate::redis::socket::Connect;
 use crate::runtime::lock;
 
 /// The server to which a node opens its connections.
@@ -27,22 +28,21 @@ pub(crate) enum Endpoint {
 }
 
 impl Endpoint {
-    /// Opens one connection. The caller must stop the attempt at its deadline. With `pushes`, the
-    /// connection is in RESP3, and passes on the server's push messages.
+    /// Opens one connection. The caller must stop the attempt at its deadline.
     pub(crate) async fn connect<R: Connect>(
         &self,
         runtime: &R,
         attempt: &Attempt,
-        pushes: Option<&PushSender>,
+        purpose: Purpose<'_>,
     ) -> Result<R::Connection, Cause> {
         match self {
-            Self::Server(server) => server.connect(runtime, attempt, pushes).await,
+            Self::Server(server) => server.connect(runtime, attempt, purpose).await,
             Self::Sentinel(sentinels) => {
-                Box::pin(sentinels.connect(runtime, attempt, pushes)).await
+                Box::pin(sentinels.connect(runtime, attempt, purpose)).await
             }
             Self::Cluster(members, primary) => {
                 members
-                    .connect(runtime, primary.as_deref(), attempt, pushes)
+                    .connect(runtime, primary.as_deref(), attempt, purpose)
                     .await
             }
         }

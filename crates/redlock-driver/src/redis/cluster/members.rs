@@ -1,7 +1,6 @@
 //! Connects to the members of a cluster, and asks them for the map of slots.
 //!
-//! The *seeds* are the members that the URL names. A connection with `pushes` is for watching keys,
-//! and one without is for requests.
+//! The *seeds* are the members that the URL names.
 
 use std::mem;
 use std::ops::ControlFlow;
@@ -16,10 +15,13 @@ use tracing::warn;
 
 use super::slot_rules::{SlotMap, UNKNOWN, host_and_port};
 use crate::log_target;
-use crate::redis::connect::dial::{Attempt, CONNECT_TIMEOUT, DIAL_TIMEOUT, no_connection};
+use crate::redis::connect::Purpose;
+use crate::redis::connect::dial::{
+    Attempt, CONNECT_TIMEOUT, DIAL_TIMEOUT, OnDnsFailure, no_connection,
+};
 use crate::redis::connect::server::Server;
 use crate::redis::connect::url::node_name;
-use crate::redis::socket::{Connect, Connection as _, PushSender};
+use crate::redis::socket::{Connect, Connection as _};
 use crate::runtime::{Runtime, lock, random_seed, timeout};
 
 /// The members of one cluster. The nodes of a manager, of its queues and of `verify` share them.
@@ -68,18 +70,18 @@ impl Members {
         runtime: &R,
         primary: Option<&str>,
         attempt: &Attempt,
-        pushes: Option<&PushSender>,
+        purpose: Purpose<'_>,
     ) -> Result<R::Connection, Cause> {
-        match (primary, pushes) {
+        match (primary, purpose) {
             (Some(primary), _) => {
                 let connected = self
-                    .connect_to_primary(runtime, primary, attempt, pushes)
+                    .connect_to_primary(runtime, primary, attempt, purpose)
                     .await;
                 connected.map_err(|cause| cause.at(Party::Shard, primary))
             }
-            (None, None) => self.refresh(runtime, attempt).await,
+            (None, Purpose::Requests) => self.refresh(runtime, attempt).await,
             // Only the primary of a key sends push messages about it.
-            (None, Some(_)) => Err(Cause::described(
+            (None, Purpose::Pushes(_)) => Err(Cause::described(
                 CauseKind::Unreachable,
                 "no shard is known for the key",
             )),
@@ -93,11 +95,11 @@ impl Members {
         runtime: &R,
         primary: &str,
         attempt: &Attempt,
-        pushes: Option<&PushSender>,
+        purpose: Purpose<'_>,
     ) -> Result<R::Connection, Cause> {
         let connect = || async {
             let server = self.server(primary)?;
-            server.connect(runtime, attempt, pushes).await
+            server.connect(runtime, attempt, purpose).await
         };
 
         let was_in_map = self.map().has_member(primary);
@@ -112,7 +114,7 @@ impl Members {
         // The new map is for the requests that wait for this connection: if the primary has been
         // replaced, they go to its successor. None waits for a connection that watches keys.
         let may_be_replaced = cause.kind() == CauseKind::Unreachable;
-        let is_for_requests = pushes.is_none();
+        let is_for_requests = purpose.is_requests();
 
         if is_for_requests && (lacks_names || may_be_replaced) {
             // Missing names are worth a long wait, because the dial may then succeed. In the other
@@ -287,10 +289,8 @@ impl Members {
     ) -> Result<(R::Connection, SlotMap), Cause> {
         let server = self.server(member)?;
         // If DNS fails, the last addresses of the name are dialled. The map is then checked below.
-        let may_use_last_addresses = true;
-        let attempt = attempt.with_fallback(may_use_last_addresses);
-        let pushes = None;
-        let connected = server.connect(runtime, &attempt, pushes).await;
+        let attempt = attempt.for_server(OnDnsFailure::UseLastAddresses);
+        let connected = server.connect(runtime, &attempt, Purpose::Requests).await;
         let connection = connected.map_err(|cause| explain_refusal(cause, member))?;
 
         let command = cmd("CLUSTER").arg("SLOTS").to_owned();

@@ -2,8 +2,7 @@
 //!
 //! A lease that cannot be released must not be acquired. So until the server has accepted a syntax
 //! that releases, a plain acquire ([`SET`]) is a *first acquire*, and is sent as a script. If that
-//! is rejected, the delete of its token is sent in other syntaxes. If one works, `SET NX`
-//! follows.
+//! is rejected, the delete of its token is sent in other syntaxes. If one works, `SET NX` follows.
 //!
 //! A *syntax* is one way to write a request: as a plain command, or as a script by its *text*
 //! (`EVAL`) or its *digest* (`EVALSHA`). A rejection is *unclear* if the error is unknown, so that
@@ -423,7 +422,7 @@ fn first_acquire_rejection(reply: &Result<Reply, Fault>) -> Option<Rejection> {
     }
 
     // After an unknown error the key may be set. Another try is as safe as that of a release,
-    // because the delete that comes first deletes the key.
+    // because the delete that comes first removes the key.
     Rejection::of(Role::Release, reply)
 }
 

@@ -2,14 +2,16 @@
 
 mod credentials;
 pub(super) mod dial;
+mod purpose;
 pub(super) mod server;
 mod tls;
 mod uptime;
 pub(super) mod url;
 
 pub use self::credentials::{CredentialsFn, credentials_fn};
-pub(crate) use self::dial::{Attempt, Progress, backoff, no_connection, within};
+pub(crate) use self::dial::{Attempt, OnDnsFailure, Progress, backoff, no_connection, within};
 pub use self::dial::{CONNECT_TIMEOUT, DIAL_TIMEOUT, Resolved, Resolver};
+pub(crate) use self::purpose::Purpose;
 pub(crate) use self::server::Server;
 pub(crate) use self::tls::probe::{speaks_resp, speaks_tls};
 #[cfg(feature = "certificates")]

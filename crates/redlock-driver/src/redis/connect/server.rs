@@ -13,12 +13,13 @@ use redlock_core::{Cause, CauseKind, ConnectStep, Problem};
 
 use super::credentials::Login;
 use super::dial::{Attempt, Path, Resolver, Steps, without_panic};
+use super::purpose::Purpose;
 #[cfg(feature = "certificates")]
 use super::tls::Certificates;
 use super::tls::{OtherNames, is_for_another_name};
 use super::url::{client_at, is_tls, node_name};
 use crate::redis::codec;
-use crate::redis::socket::{Connect, PushSender, Route};
+use crate::redis::socket::{Connect, Route};
 
 /// One server: its address, and perhaps providers of credentials and certificates. Clones share
 /// their state.
@@ -103,14 +104,14 @@ impl Server {
         }
     }
 
-    /// Opens one connection. With `pushes`, it passes on the server's push messages.
+    /// Opens one connection.
     pub(in crate::redis) async fn connect<R: Connect>(
         &self,
         runtime: &R,
         attempt: &Attempt,
-        pushes: Option<&PushSender>,
+        purpose: Purpose<'_>,
     ) -> Result<R::Connection, Cause> {
-        let mut result = self.connect_once(runtime, attempt, pushes).await;
+        let mut result = self.connect_once(runtime, attempt, purpose).await;
 
         // If DNS has answered for only one of IPv4 and IPv6, the last addresses of the other may
         // work.
@@ -118,7 +119,7 @@ impl Server {
             && cause.kind() == CauseKind::Unreachable
             && let Some(retry) = attempt.retry_with_omitted()
         {
-            result = self.connect_once(runtime, &retry, pushes).await;
+            result = self.connect_once(runtime, &retry, purpose).await;
         }
 
         if result.is_ok() {
@@ -133,10 +134,10 @@ impl Server {
         &self,
         runtime: &R,
         attempt: &Attempt,
-        pushes: Option<&PushSender>,
+        purpose: Purpose<'_>,
     ) -> Result<R::Connection, Cause> {
         let path = attempt.begin(runtime, node_name(&self.client), is_tls(&self.client));
-        let steps = self.run_steps(runtime, attempt, &path, pushes);
+        let steps = self.run_steps(runtime, attempt, &path, purpose);
         let connection = without_panic(Box::pin(steps))
             .await
             .map_err(|cause| self.explain_step(cause, path.fail()))?;
@@ -153,7 +154,7 @@ impl Server {
         runtime: &R,
         attempt: &Attempt,
         path: &Path,
-        pushes: Option<&PushSender>,
+        purpose: Purpose<'_>,
     ) -> Result<R::Connection, Cause> {
         let addresses = self.look_up(runtime, attempt, path).await?;
         // An earlier attempt may still be connecting to the same addresses, and gets time first.
@@ -167,13 +168,13 @@ impl Server {
             let clock = runtime.clone();
             let path = path.clone();
             let report = move |step| path.reach(clock.now(), Some(step));
-            Some(Route::new(addresses, pushes.cloned()).reporting_to(report))
+            Some(Route::new(addresses, purpose.to_sender()).reporting_to(report))
         } else {
             path.reach(runtime.now(), None);
             None
         };
 
-        let opened = self.open(runtime, &client, route.as_ref(), pushes).await;
+        let opened = self.open(runtime, &client, route.as_ref(), purpose).await;
         opened.map_err(|cause| match provider_failure {
             // If the server refuses the previous credentials, the provider is what needs repair.
             Some(failure) if cause.problem() == Problem::WrongPassword => failure,
@@ -238,16 +239,17 @@ impl Server {
         runtime: &R,
         client: &Client,
         route: Option<&Route>,
-        pushes: Option<&PushSender>,
+        purpose: Purpose<'_>,
     ) -> Result<R::Connection, Cause> {
         // `others` are the names besides the host. Each that is tried takes a connection of its
         // own.
-        let try_name = |name| Box::pin(open_as(runtime, client, name, route, pushes)) as _;
+        let try_name = |name| Box::pin(open_as(runtime, client, name, route, purpose)) as _;
         let others = self.other_names.all();
 
         match self.other_names.connect(node_name(client), try_name).await {
             Ok(Some(connection)) => Ok(connection),
-            // Names that the runtime cannot check are skipped, so `None` is about `pushes` here.
+            // Names that the runtime cannot check are skipped, so `None` is about push messages
+            // here.
             Ok(None) => Err(Cause::described(
                 CauseKind::Rejected,
                 "this runtime's connections do not receive push messages",
@@ -330,10 +332,10 @@ async fn open_as<R: Connect>(
     client: &Client,
     name: Option<&str>,
     route: Option<&Route>,
-    pushes: Option<&PushSender>,
+    purpose: Purpose<'_>,
 ) -> RedisResult<Option<R::Connection>> {
     let mut client = Cow::Borrowed(client);
-    if pushes.is_some() {
+    if !purpose.is_requests() {
         // Only RESP3 has push messages.
         let info = client.get_connection_info().clone();
         let settings = info
@@ -352,14 +354,20 @@ async fn open_as<R: Connect>(
         via = Some(host.clone());
         client = Cow::Owned(client_at(&client, name.to_owned(), *port)?);
     }
-    match (route, via, pushes) {
-        // A route has the addresses of the real host, and `pushes`, already.
+    match (route, via, purpose) {
+        // A route has the addresses of the real host, and the sender of push messages, already.
         (Some(route), ..) => runtime
             .connect_route(&client, route.clone())
             .await
             .map(Some),
-        (None, Some(host), _) => runtime.connect_via(&client, &host, pushes.cloned()).await,
-        (None, None, Some(pushes)) => runtime.connect_listening(&client, pushes.clone()).await,
-        (None, None, None) => runtime.connect(&client).await.map(Some),
+        (None, Some(host), _) => {
+            runtime
+                .connect_via(&client, &host, purpose.to_sender())
+                .await
+        }
+        (None, None, Purpose::Pushes(sender)) => {
+            runtime.connect_listening(&client, sender.clone()).await
+        }
+        (None, None, Purpose::Requests) => runtime.connect(&client).await.map(Some),
     }
 }

@@ -1,4 +1,5 @@
 //! Passes each input of a node to its parts, in order, and changes its [`Phase`].
+//!
 //! The connections of a node are numbered by their generation. [`ConnectionSet`] says which of them
 //! is current, retired or stalled, and [`HostTrust`] which is a fallback while DNS fails.
 //!
@@ -33,7 +34,7 @@ use super::requests::admission::{self, RequestIds, UNMANAGED_TIMEOUT};
 use super::requests::repeated_releases::{AfterTry, LastTry, PendingReleases};
 use super::requests::waiting::{WaitingCursor, WaitingRequests};
 use super::sentinel::SentinelState;
-use crate::redis::connect::{Progress, Resolved, Uptime, backoff};
+use crate::redis::connect::{OnDnsFailure, Progress, Resolved, Uptime, backoff};
 use crate::redis::sentinel::{Verdict, failover_cause};
 use crate::redis::socket::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
 use crate::request::{
@@ -78,7 +79,7 @@ pub(crate) struct NodeMachine<S> {
 
 /// Start and stop.
 impl<S> NodeMachine<S> {
-    /// Makes a machine that opens its own connections.
+    /// Makes a machine that has no connection yet.
     pub(crate) fn new(
         kind: NodeKind<S>,
         settings: NodeSettings,
@@ -184,8 +185,8 @@ impl<S> NodeMachine<S> {
         self.out.timeout()
     }
 
-    /// Counts the requests that wait, are on the current connection, are rerouted, or
-    /// whose replies are deferred.
+    /// Counts the requests that wait, are on the current connection, are rerouted, or whose replies
+    /// are deferred.
     pub(crate) fn unanswered(&self) -> usize {
         let written = self.connections.current().map_or(0, Pipeline::len);
         self.waiting.len() + written + self.kind.count_entries()
@@ -807,7 +808,7 @@ impl<S> NodeMachine<S> {
     }
 
     /// Notes an attempt of the dial that has `begun` then. Returns whether it may open a fallback.
-    pub(crate) fn on_attempt(&mut self, now: Instant, begun: Instant) -> bool {
+    pub(crate) fn on_attempt(&mut self, now: Instant, begun: Instant) -> OnDnsFailure {
         // If the host name has moved, the connection is used only for a limited time while the
         // dial to the new address hangs. If that dial has been replaced, its age does not count.
         if now.saturating_since(begun) >= MOVE_TIMEOUT && !self.has_new_dial() {
@@ -816,13 +817,17 @@ impl<S> NodeMachine<S> {
 
         // A fallback grants no leases, so it must not replace a connection that works.
         if self.has_working_connection() {
-            return false;
+            return OnDnsFailure::Fail;
         }
 
         // A fallback takes only requests that need our token on the server, such as renewals. If it
         // would refuse all waiting requests, a slow answer of DNS serves them better.
         let waiting = self.waiting.entries();
-        waiting.is_empty() || waiting.iter().any(|entry| needs_token(&entry.request))
+        if waiting.is_empty() || waiting.iter().any(|entry| needs_token(&entry.request)) {
+            OnDnsFailure::UseLastAddresses
+        } else {
+            OnDnsFailure::Fail
+        }
     }
 
     /// Takes a new connection. Returns its generation, or `None` if it is not needed any more.

@@ -34,11 +34,12 @@ pub(crate) use self::rules::evidence::{
 pub(crate) use self::rules::failover::{FailoverState, ViewChange};
 use self::rules::primary::SentinelMachine;
 pub(crate) use self::rules::{Primary, Verdict, View, failover_cause};
-use super::connect::dial::{Attempt, Progress, no_connection, within};
+use super::connect::Purpose;
+use super::connect::dial::{Attempt, DIAL_TIMEOUT, Progress, no_connection, within};
 use super::connect::server::Server;
 use super::connect::url::{is_tls, node_name};
 use crate::redis::codec::is_refusal;
-use crate::redis::socket::{Connect, Connection as _, PushSender};
+use crate::redis::socket::{Connect, Connection as _};
 use crate::runtime::{OnDrop, Runtime, fork, lock, timeout};
 
 /// The addresses and settings of the sentinels of one primary.
@@ -175,16 +176,16 @@ impl Sentinels {
         lock(&self.0.last_named).clone()
     }
 
-    /// Connects to the primary. With `pushes`, the connection passes on the primary's push
-    /// messages, and waits for the end of a failover. Without, it may be used for writes, so all
-    /// sentinels are asked first, and this fails during a failover.
+    /// Connects to the primary. A connection for push messages waits for the end of a failover. One
+    /// for requests may be used for writes, so all sentinels are asked first, and this fails during
+    /// a failover.
     pub(super) async fn connect<R: Connect>(
         &self,
         runtime: &R,
         attempt: &Attempt,
-        pushes: Option<&PushSender>,
+        purpose: Purpose<'_>,
     ) -> Result<R::Connection, Cause> {
-        if pushes.is_none() && attempt.is_first() {
+        if purpose.is_requests() && attempt.is_first() {
             // The last primary is forgotten, so that a timeout of the sentinels does not name it as
             // the cause.
             *lock(&self.0.last_named) = None;
@@ -192,9 +193,9 @@ impl Sentinels {
 
         let member = self.join(runtime);
         let deadline = attempt.deadline;
-        let view = match pushes {
-            None => fresh_view(runtime, &member, deadline).await,
-            Some(_) => {
+        let view = match purpose {
+            Purpose::Requests => fresh_view(runtime, &member, deadline).await,
+            Purpose::Pushes(_) => {
                 let is_final =
                     |view: &View| matches!(view.verdict, Verdict::Primary(_) | Verdict::NoSentinel);
                 wait_for_view(runtime, &member, deadline, is_final).await
@@ -209,7 +210,7 @@ impl Sentinels {
             }
         };
 
-        let failure = match self.connect_to(runtime, &primary, attempt, pushes).await {
+        let failure = match self.connect_to(runtime, &primary, attempt, purpose).await {
             Ok(connection) => return Ok(connection),
             Err(cause) => cause,
         };
@@ -220,7 +221,7 @@ impl Sentinels {
             .group()
             .read(|machine| machine.majority_against(&primary).cloned());
         match of_majority {
-            Some(other) => self.connect_to(runtime, &other, attempt, pushes).await,
+            Some(other) => self.connect_to(runtime, &other, attempt, purpose).await,
             None => Err(failure),
         }
     }
@@ -231,7 +232,7 @@ impl Sentinels {
         runtime: &R,
         primary: &Primary,
         attempt: &Attempt,
-        pushes: Option<&PushSender>,
+        purpose: Purpose<'_>,
     ) -> Result<R::Connection, Cause> {
         let settings = self.settings();
         let server = settings.announced(&primary.host, primary.port, self.hosts())?;
@@ -239,7 +240,7 @@ impl Sentinels {
         *lock(&self.0.last_named) = Some(Arc::clone(&name));
 
         let connect = async {
-            let connection = server.connect(runtime, attempt, pushes).await?;
+            let connection = server.connect(runtime, attempt, purpose).await?;
             match value_or_cause(connection.call(cmd("ROLE")).await, &server)? {
                 Value::Array(role) => match role.first() {
                     Some(Value::BulkString(word)) if word == b"master" => Ok(connection),
@@ -277,10 +278,9 @@ impl Sentinels {
 
         // Find out whether the user may send `WAIT`. The caller reports a primary that cannot be
         // reached.
-        let pushes = None;
-        let connect = |attempt| async move { self.connect(runtime, &attempt, pushes).await };
-        // A limit of zero leaves the dial its default timeout.
-        if let Ok(primary) = within(runtime, Duration::ZERO, &Progress::default(), connect).await {
+        let connect =
+            |attempt| async move { self.connect(runtime, &attempt, Purpose::Requests).await };
+        if let Ok(primary) = within(runtime, DIAL_TIMEOUT, &Progress::default(), connect).await {
             // A wait for no replica returns at once.
             let reply = primary.call(cmd("WAIT").arg(0).arg(1).to_owned()).await;
             let refusal = value_or_cause(reply, &self.0.primary)

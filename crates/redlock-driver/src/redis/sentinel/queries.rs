@@ -14,6 +14,7 @@ use super::replies::{CachedInfo, InstanceFields, announced_replicas, unannounced
 use super::rules::replicas::ListedReplica;
 use super::rules::{FailoverStage, Listing, PeerQuery, Primary, Query, QueryReply, SentinelReport};
 use crate::redis::codec::is_refusal;
+use crate::redis::connect::Purpose;
 use crate::redis::connect::dial::Attempt;
 use crate::redis::connect::server::Server;
 use crate::redis::socket::{Connect, Connection, PushSender};
@@ -89,14 +90,17 @@ impl Sentinels {
         pushes: &PushSender,
     ) -> Result<(SentinelConnection<R::Connection>, FirstReport), Cause> {
         let dialled_at = runtime.now();
-        let (connection, is_subscribed) = match server.connect(runtime, attempt, Some(pushes)).await
+        let (connection, is_subscribed) = match server
+            .connect(runtime, attempt, Purpose::Pushes(pushes))
+            .await
         {
             Ok(connection) => (connection, true),
             // The sentinel has no RESP3, or the runtime no push messages. Queries need neither. If
             // it is unreachable or wants a login, a second dial would fail as well.
-            Err(cause) if cause.kind() != CauseKind::Unreachable && !wants_login(&cause) => {
-                (server.connect(runtime, attempt, None).await?, false)
-            }
+            Err(cause) if cause.kind() != CauseKind::Unreachable && !wants_login(&cause) => (
+                server.connect(runtime, attempt, Purpose::Requests).await?,
+                false,
+            ),
             Err(cause) => return Err(cause),
         };
         let mut opened = SentinelConnection {

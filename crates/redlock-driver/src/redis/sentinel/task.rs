@@ -26,7 +26,7 @@ use super::rules::roster::{Sentinel, no_report};
 use super::rules::schedule::max_queries;
 use crate::log_target;
 use crate::redis::connect::server::Server;
-use crate::redis::connect::{Attempt, DIAL_TIMEOUT, Progress, backoff, within};
+use crate::redis::connect::{Attempt, DIAL_TIMEOUT, OnDnsFailure, Progress, backoff, within};
 use crate::redis::socket::{Connect, PushSender};
 use crate::runtime::{Runtime, lock, random_seed, timeout};
 
@@ -240,8 +240,7 @@ impl<R: Connect> Follower<'_, R> {
     async fn reopen_when_old(&self, server: &Server) -> Opened<R> {
         loop {
             let random = random_seed(self.runtime).unwrap_or_default();
-            // With the highest count of failures, the pause is random up to its limit.
-            let jitter = backoff::pause(u32::MAX, backoff::BACKGROUND, random);
+            let jitter = backoff::part_of(backoff::BACKGROUND, random);
             timeout::sleep(self.runtime, MAX_CONNECTION_AGE.saturating_sub(jitter)).await;
 
             if let Ok(next) = self.open(server).await {
@@ -357,8 +356,7 @@ impl<R: Connect> Follower<'_, R> {
         let pushes = &self.pushes();
 
         let attempt = |attempt: Attempt| async move {
-            let may_use_last_addresses = true;
-            let attempt = attempt.with_fallback(may_use_last_addresses);
+            let attempt = attempt.for_server(OnDnsFailure::UseLastAddresses);
             let (opened, first) = sentinels.open(runtime, server, &attempt, pushes).await?;
 
             // If DNS fails, the last address of the name is dialled. That may belong to a sentinel

@@ -14,8 +14,8 @@ use redlock_core::{Cause, CauseKind, ErrorClass};
 use super::shared::Shared;
 use crate::redis::codec;
 use crate::redis::connect::{
-    Attempt, CONNECT_TIMEOUT, Progress, Resolved, Uptime, backoff, no_connection, query_uptime,
-    within,
+    Attempt, CONNECT_TIMEOUT, DIAL_TIMEOUT, Progress, Purpose, Resolved, Uptime, backoff,
+    no_connection, query_uptime, within,
 };
 use crate::redis::endpoint::Endpoint;
 use crate::redis::sentinel::{Primary, Sentinels, Verdict};
@@ -56,17 +56,19 @@ pub(super) async fn dial<R: Connect>(
     let shared = &shared;
     let begun = runtime.now();
     let connect = |attempt: Attempt| async move {
-        // The machine says whether the last addresses may be used if DNS fails.
-        let may_fall_back = shared.input(|machine, now| machine.on_attempt(now, begun));
-        let attempt = attempt.with_fallback(may_fall_back);
-        let pushes = None;
+        let on_dns_failure = shared.input(|machine, now| machine.on_attempt(now, begun));
+        let attempt = attempt.for_server(on_dns_failure);
         let connection = match named {
             Some((sentinels, primary)) => {
                 sentinels
-                    .connect_to(runtime, primary, &attempt, pushes)
+                    .connect_to(runtime, primary, &attempt, Purpose::Requests)
                     .await?
             }
-            None => endpoint.connect(runtime, &attempt, pushes).await?,
+            None => {
+                endpoint
+                    .connect(runtime, &attempt, Purpose::Requests)
+                    .await?
+            }
         };
 
         // Replicas confirm by `WAIT`, which covers only the writes of its own connection.
@@ -85,7 +87,8 @@ pub(super) async fn dial<R: Connect>(
             resolved: attempt.resolved(),
         })
     };
-    within(runtime, limit, &progress, connect).await
+    // After `limit` the dial is only late, and goes on for later requests.
+    within(runtime, limit.max(DIAL_TIMEOUT), &progress, connect).await
 }
 
 /// Returns the primary that the sentinels name. While they are undecided, it fails after `limit`.

@@ -9,7 +9,7 @@ use redlock_core::{Cause, CommandId, Fault, Instant, Reply};
 
 use super::node_task::{self, no_runtime};
 use super::shared::{ManagedOptions, Router, Shared, Sink, deliver};
-use crate::redis::connect::{DIAL_TIMEOUT, Progress, within};
+use crate::redis::connect::{DIAL_TIMEOUT, Progress, Purpose, within};
 use crate::redis::endpoint::Endpoint;
 use crate::redis::rules::pipeline::Entry;
 use crate::redis::rules::{NodeKind, NodeMachine};
@@ -108,9 +108,10 @@ impl<R: Connect> ManagedConnection<R> {
                 |is_connected| endpoint.note_steps(progress.steps(runtime.now()), is_connected);
             let dropped = OnDrop::new(|| note_steps(false));
 
-            let connect = |attempt| async move { endpoint.connect(runtime, &attempt, None).await };
-            // A limit of zero leaves the dial its default timeout.
-            let connected = within(runtime, Duration::ZERO, &progress, connect).await;
+            let connect = |attempt| async move {
+                endpoint.connect(runtime, &attempt, Purpose::Requests).await
+            };
+            let connected = within(runtime, DIAL_TIMEOUT, &progress, connect).await;
             dropped.disarm();
 
             // A failed dial is explained by its own cause.

@@ -52,7 +52,7 @@ pub(super) fn start<'a, R: Connect>(
         replies: VecDeque::new(),
         dial: None,
         follow_up: None,
-        follow_up_generation: 0,
+        follow_up_generation: None,
         timer: None,
         has_yielded: false,
     };
@@ -78,7 +78,7 @@ struct NodeTask<R: Connect> {
     /// Runs the queries that follow a dial: for the uptime, and for the tracking of keys.
     follow_up: Option<BoxFuture<'static, ()>>,
     /// The generation of the connection that these queries use.
-    follow_up_generation: u64,
+    follow_up_generation: Option<u64>,
     sentinels: Option<SentinelLink<R>>,
     timer: Option<BoxFuture<'static, ()>>,
     /// The last poll has left a batch unwritten, so that other tasks could add to it.
@@ -325,7 +325,7 @@ impl<R: Connect> NodeTask<R> {
         let tracking = dial::end_watches_if_moved(Arc::clone(&shared), open.connection.clone());
         let uptime_watch = dial::watch_uptime(shared, generation, uptime_from);
         self.follow_up = Some(join(tracking, uptime_watch).map(drop).boxed());
-        self.follow_up_generation = generation;
+        self.follow_up_generation = Some(generation);
     }
 
     /// Logs and carries out each output of the machine, without its lock.
@@ -395,7 +395,7 @@ impl<R: Connect> NodeTask<R> {
 
         self.calls
             .retain(|(batch, _)| batch.generation != generation);
-        if self.follow_up_generation == generation {
+        if self.follow_up_generation == Some(generation) {
             self.follow_up = None;
         }
     }
@@ -582,15 +582,11 @@ impl<R: Connect> SentinelLink<R> {
         let view = member.view(self.shared.runtime.now());
 
         // Without a view, the runtime of the group has stopped, and the next poll joins a new
-        // group. A failover in between would go unnoticed. So the machine gets a term that no group
-        // has, takes that for a failover, and leaves its connections.
+        // group.
         if view.is_none() {
             self.member = None;
         }
-        let view = view.unwrap_or_else(|| View {
-            term: u64::MAX,
-            ..View::default()
-        });
+        let view = view.unwrap_or_else(View::unobserved);
         self.shared
             .input(|machine, now| machine.on_view(now, &view));
     }

@@ -16,7 +16,7 @@ use super::TrackingConnection;
 use super::state::TrackingPhase;
 use crate::log_target;
 use crate::redis::codec;
-use crate::redis::connect::{Attempt, Progress, within};
+use crate::redis::connect::{Attempt, DIAL_TIMEOUT, Progress, Purpose, within};
 use crate::redis::endpoint::Endpoint;
 use crate::redis::socket::{Connect, Connection as _, PushSender};
 use crate::runtime::{fork, lock, timeout};
@@ -113,9 +113,10 @@ async fn run<R: Connect>(
 
     let progress = Progress::default();
     let attempt = |attempt| connect(&runtime, &endpoint, attempt, &pushes);
-    let mut connecting = pin!(within(&runtime, limit, &progress, attempt));
+    let dial_limit = limit.max(DIAL_TIMEOUT);
+    let mut connecting = pin!(within(&runtime, dial_limit, &progress, attempt));
 
-    // Watches wait only for `limit`, but `within` dials at least for `DIAL_TIMEOUT`.
+    // Watches wait only for `limit`, but the dial goes on.
     let late_at = runtime.now().saturating_add(limit);
     let result = match timeout::timeout_at(&runtime, late_at, &mut connecting).await {
         Some(result) => result,
@@ -152,7 +153,9 @@ async fn connect<R: Connect>(
     attempt: Attempt,
     pushes: &PushSender,
 ) -> Result<R::Connection, Cause> {
-    let connection = endpoint.connect(runtime, &attempt, Some(pushes)).await?;
+    let connection = endpoint
+        .connect(runtime, &attempt, Purpose::Pushes(pushes))
+        .await?;
 
     let reply = connection
         .call(cmd("CLIENT").arg("TRACKING").arg("ON").to_owned())

@@ -18,7 +18,7 @@ fn ceiling(failures: u32) -> Duration {
 }
 
 /// Scales `random` from the range of `u64` to the range from zero to `ceiling`.
-fn part_of(ceiling: Duration, random: u64) -> Duration {
+pub(crate) fn part_of(ceiling: Duration, random: u64) -> Duration {
     let nanos = u64::try_from(ceiling.as_nanos()).unwrap_or(u64::MAX);
     let part = (u128::from(nanos) * u128::from(random)) >> 64;
     Duration::from_nanos(u64::try_from(part).unwrap_or(nanos))

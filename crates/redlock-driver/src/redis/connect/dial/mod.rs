@@ -40,6 +40,14 @@ pub(crate) struct Attempt {
     resolved: Arc<Mutex<Resolved>>,
 }
 
+/// What an attempt does if DNS gives no answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnDnsFailure {
+    Fail,
+    /// Open a fallback. The caller must read [`Attempt::resolved`] before it trusts the server.
+    UseLastAddresses,
+}
+
 impl Attempt {
     /// Makes an attempt that has no others beside it.
     pub(crate) fn until(deadline: Instant) -> Self {
@@ -53,12 +61,10 @@ impl Attempt {
         }
     }
 
-    /// Returns the same attempt for one server. With `may_fall_back`, it uses the last addresses if
-    /// DNS gives no answer. The caller must then check [`resolved`](Self::resolved) before it
-    /// trusts the server.
-    pub(in crate::redis) fn with_fallback(&self, may_fall_back: bool) -> Self {
+    /// Returns the same attempt for one server, with a look-up of its own.
+    pub(in crate::redis) fn for_server(&self, on_dns_failure: OnDnsFailure) -> Self {
         Self {
-            may_fall_back,
+            may_fall_back: on_dns_failure == OnDnsFailure::UseLastAddresses,
             resolved: Arc::default(),
             ..self.clone()
         }
@@ -148,8 +154,8 @@ impl Path {
     }
 }
 
-/// Dials for `limit`, and at least for [`DIAL_TIMEOUT`]. Returns the result of the first attempt
-/// that succeeds, or the error of one that fails while no other has reached its server.
+/// Dials for `limit` at most. Returns the result of the first attempt that succeeds, or the error
+/// of one that fails while no other has reached its server.
 ///
 /// The first attempt may take all the time. After each [`CONNECT_TIMEOUT`] another one begins
 /// beside it, because the packets of the first may have been lost, or its server replaced.
@@ -160,7 +166,7 @@ pub(crate) async fn within<T, F: Future<Output = Result<T, Cause>>>(
     progress: &Progress,
     connect: impl Fn(Attempt) -> F,
 ) -> Result<T, Cause> {
-    let deadline = runtime.now().saturating_add(limit.max(DIAL_TIMEOUT));
+    let deadline = runtime.now().saturating_add(limit);
     let mut running = Vec::new();
     let mut number = 0;
 

@@ -118,10 +118,7 @@ pub(super) fn read<S>(
 ) -> Next {
     // All deletes get the same reply, so only the first learns whether the server has the script.
     if place.index == 0 {
-        // A success shows that in either syntax. An error does not count against the syntax,
-        // because it may be caused by joining.
-        let rejection = None;
-        capabilities.learn(&SCRIPT, Syntax::Eval, &reply, rejection);
+        capabilities.learn_from_joined(&SCRIPT, &reply);
     }
 
     let is_deleted = match reply {

@@ -410,10 +410,15 @@ impl<S> Pipeline<S> {
     /// Forgets a request that has ended. `acquired` is its token if it is an acquire.
     #[inline]
     fn forget(&mut self, id: RequestId, acquired: Option<Token>) {
-        self.rejected_releases.retain(|release| release.id != id);
+        self.forget_rejection(id);
         if let Some(token) = acquired {
             self.acquiring.remove(&token);
         }
+    }
+
+    #[inline]
+    fn forget_rejection(&mut self, id: RequestId) {
+        self.rejected_releases.retain(|release| release.id != id);
     }
 }
 
@@ -442,8 +447,7 @@ impl<S> Pipeline<S> {
         let mut ended_tries = Vec::with_capacity(batch.entries.len());
         for entry in batch.entries {
             // An acquire may still be executed, so its token stays among the unanswered ones.
-            let acquired = None;
-            self.forget(entry.id, acquired);
+            self.forget_rejection(entry.id);
             ended_tries.push(entry.end_try(Err(Fault::Unknown(cause.clone()))));
         }
         ended_tries

@@ -8,8 +8,7 @@
 //! own key as taken, or store a token that no lease counts on. Of two copies of an extension, one
 //! may arrive after the other's reply, and shorten what a later extension has granted.
 //!
-//! A *repair* is an acquire that stores the token of a held lease at a node that lacks it. A
-//! *retired* connection takes no new requests, and stays open for its missing replies.
+//! A *repair* is an acquire that stores the token of a held lease at a node that lacks it.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;

@@ -458,7 +458,7 @@ fn take_if<T>(queue: &mut VecDeque<T>, is_taken: impl Fn(&T) -> bool) -> Vec<T> 
 /// Any grant for which the reports of the sentinels are recent enough.
 const GRANT: Write = Write::covered_by_reports(WriteKind::Grant);
 
-/// Any other write for which the reports of the sentinels are recent enough.
+/// Any write that is no grant, and for which the reports of the sentinels are recent enough.
 const NON_GRANT: Write = Write::covered_by_reports(WriteKind::NonGrant);
 
 /// The time between two reviews while a sentinel is late.

@@ -170,6 +170,16 @@ impl QueryReply {
 }
 
 impl View {
+    /// Returns the view for a time in which the sentinels are not followed, so that a failover
+    /// would go unnoticed. No other view has its term, so a node leaves its connections as in a
+    /// failover.
+    pub(crate) fn unobserved() -> Self {
+        Self {
+            term: u64::MAX,
+            ..Self::default()
+        }
+    }
+
     pub(crate) const fn candidates(&self) -> Option<&Candidates> {
         if let KnownReplicas::Listed(candidates) = &self.replicas {
             Some(candidates)

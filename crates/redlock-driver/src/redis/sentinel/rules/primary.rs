@@ -170,9 +170,7 @@ impl SentinelMachine {
         if has_forgotten_primary {
             self.roster.forget_failed();
         }
-        // Only a reply can show that the address has led to another sentinel before.
-        let former = None;
-        self.roster.update(former);
+        self.roster.update_after_failure();
     }
 
     /// Notes whether a connection to this primary was opened.

@@ -102,8 +102,14 @@ impl Roster {
         }
     }
 
-    /// Adds and drops sentinels after a listing or a failure. `former` is what was known of a
-    /// sentinel to which an address of the URL does not lead any more.
+    /// Adds and drops sentinels after a failure. Unlike a reply, that cannot show that an address
+    /// has led to another sentinel before.
+    pub(super) fn update_after_failure(&mut self) {
+        self.update(None);
+    }
+
+    /// Adds and drops sentinels by their listings. `former` is what was known of a sentinel to
+    /// which an address of the URL does not lead any more.
     pub(super) fn update(&mut self, former: Option<&Sentinel>) {
         // While no sentinel replies, nothing shows which of them have been removed.
         if !self.has_replying() {
