@@ -137,7 +137,12 @@ fn remedy(finding: &Finding, advice: Advice) -> String {
         kind @ (FindingKind::ForgetsOnRestart { .. } | FindingKind::ForgetsOnCrash { .. }) => {
             kind.remedy() + " (--restart-guard)"
         }
-        kind => kind.remedy().replace("restart_guard", "--restart-guard"),
+        FindingKind::RestartGuardUnsupported { .. } => {
+            "leave --restart-guard out and keep a restarted node away for a full ttl, or use \
+             Redis or Valkey"
+                .to_owned()
+        }
+        kind => kind.remedy(),
     }
 }
 

@@ -31,20 +31,30 @@ pub(crate) fn owns(ticket: &Ticket, value: &Value) -> bool {
 
 /// Returns the ticket of `--ticket`, or else that of the environment. `None` if there is neither.
 pub(crate) fn read(option: Option<&str>) -> Result<Option<Ticket>, Failure> {
-    let (place, text) = match (option, env::var_os(VARIABLE)) {
-        (Some(text), _) => ("--ticket", text.to_owned()),
-        (None, Some(text)) => (VARIABLE, text.to_string_lossy().into_owned()),
-        (None, None) => return Ok(None),
-    };
+    match option {
+        Some(text) => parse("--ticket", text).map(Some),
+        None => from_environment(),
+    }
+}
 
-    let error = match pasted::trim_stored(&text).parse() {
-        Ok(ticket) => return Ok(Some(ticket)),
+/// Returns the ticket of the environment, if that has one.
+pub(crate) fn from_environment() -> Result<Option<Ticket>, Failure> {
+    let Some(text) = env::var_os(VARIABLE) else {
+        return Ok(None);
+    };
+    parse(VARIABLE, &text.to_string_lossy()).map(Some)
+}
+
+/// Parses a ticket. The error names the `place` from which the text comes.
+fn parse(place: &str, text: &str) -> Result<Ticket, Failure> {
+    let error = match pasted::trim_stored(text).parse() {
+        Ok(ticket) => return Ok(ticket),
         Err(error) => error,
     };
 
-    let message = if pasted::is_quoted(&text) {
+    let message = if pasted::is_quoted(text) {
         format!("{place} has quotation marks around the ticket: leave them out")
-    } else if pasted::is_placeholder(&text) {
+    } else if pasted::is_placeholder(text) {
         format!("{place} has a variable that was not replaced")
     } else {
         format!("{place}: {error}; give what redlock acquire has printed")

@@ -11,7 +11,7 @@ use super::password::{self, Password};
 use super::urls;
 
 /// What is known about the options, to explain the failure of a node.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Advice {
     /// What may be wrong with a password.
     suspicion: Option<&'static str>,

@@ -32,8 +32,7 @@ pub(super) fn never_free(status: &Status) -> Option<String> {
         }
 
         // An earlier step may have run `redlock acquire`, and left its ticket in the environment.
-        let no_ticket_option = None;
-        if let Ok(Some(own)) = ticket::read(no_ticket_option)
+        if let Ok(Some(own)) = ticket::from_environment()
             && ticket::owns(&own, &key.value)
         {
             return Some(format!(
@@ -179,8 +178,48 @@ pub(super) fn unreachable(resource: &str, failure: &NotAcquired, advice: Advice)
         .unwrap_or_default();
 
     // The library names its own setting, and not the option of this program.
-    let message = failure
-        .to_string()
-        .replace("shared_fencing", "--shared-fence");
-    format!("{resource} was {message}{remedy}")
+    if failure.reason == NotAcquiredReason::FencingDisagreement {
+        return format!(
+            "{resource} was not acquired, granted, but the nodes gave different fencing numbers \
+             (if resources share the counter, use --shared-fence): {}{remedy}",
+            failure.quorum
+        );
+    }
+    format!("{resource} was {failure}{remedy}")
+}
+
+#[cfg(test)]
+mod tests {
+    use redlock_core::{NodeId, NodeReport, Operation, QuorumError};
+
+    use super::*;
+
+    #[test]
+    fn different_fencing_numbers_name_the_option_and_leave_other_text_alone() {
+        let refusal = Cause::with_detail(CauseKind::Server, "ERR no key shared_fencing");
+        let fault = Outcome::Fault(redlock_core::Fault::NotExecuted(refusal));
+        let nodes = [(0, Outcome::Yes), (1, Outcome::Yes), (2, fault)];
+        let nodes = nodes.map(|(index, outcome)| NodeReport {
+            node: NodeId::new(index),
+            name: format!("shared_fencing:{index}").into(),
+            outcome,
+        });
+        let failure = NotAcquired {
+            reason: NotAcquiredReason::FencingDisagreement,
+            quorum: QuorumError {
+                operation: Operation::Acquire,
+                succeeded: 2,
+                required: 2,
+                nodes: nodes.into(),
+            },
+        };
+
+        let message = unreachable("job", &failure, Advice::default());
+        let of_library = format!("job was {failure}");
+        assert_eq!(
+            message,
+            of_library.replace("use shared_fencing", "use --shared-fence")
+        );
+        assert!(message.contains("shared_fencing:2"), "{message}");
+    }
 }
