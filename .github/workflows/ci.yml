@@ -22,7 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The released files are compared with their commits.
+          # The released programs are extracted from the history.
           fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
       # A fixed version, because each version of clippy has new warnings.

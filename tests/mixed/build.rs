@@ -29,13 +29,6 @@ fn main() -> Result<(), Box<dyn Error>> {
             &out.join("guide").join(chapter),
         )?;
     }
-    for chapter in ["leader", "queue-worker", "testing"] {
-        let released = format!("../released/127be6e/docs/guide/{chapter}.md");
-        extract(
-            Path::new(&released),
-            &out.join("released-guide").join(chapter),
-        )?;
-    }
     Ok(())
 }
 

@@ -9,6 +9,9 @@
 
 mod support;
 
+use std::env;
+use std::process::Command;
+
 use redlock_tests::harness::own_servers;
 use support::Program;
 
@@ -16,7 +19,7 @@ use support::Program;
 fn quickstart() {
     // Its keys are the same in each run, so it must not use servers that others use.
     let Some(nodes) = own_servers(1) else { return };
-    let program = Program::start(env!("CARGO_BIN_EXE_released-quickstart"), &[nodes[0].url()]);
+    let program = start("quickstart", &[nodes[0].url()]);
     program.await_line("fencing token 1");
     program.await_line("released");
     program.finish();
@@ -24,7 +27,7 @@ fn quickstart() {
 
 #[test]
 fn guarded_write() {
-    let program = Program::start(env!("CARGO_BIN_EXE_released-guarded-write"), &[]);
+    let program = start("guarded_write", &[]);
     program.await_line("in stock: 40");
     program.finish();
 }
@@ -33,7 +36,7 @@ fn guarded_write() {
 fn cron() {
     let Some(nodes) = own_servers(3) else { return };
     let urls: Vec<String> = nodes.iter().map(|node| node.url()).collect();
-    let program = Program::start(env!("CARGO_BIN_EXE_released-cron"), &urls);
+    let program = start("cron", &urls);
     program.await_line("runs it");
     program.interrupt();
     program.await_line("has given back everything");
@@ -45,7 +48,7 @@ fn cron() {
 fn blocking() {
     let Some(nodes) = own_servers(3) else { return };
     let urls: Vec<String> = nodes.iter().map(|node| node.url()).collect();
-    let program = Program::start(env!("CARGO_BIN_EXE_released-blocking"), &urls);
+    let program = start("blocking", &urls);
     program.await_line("Acquired");
     program.await_line("Extended");
     program.await_line("Released");
@@ -54,7 +57,14 @@ fn blocking() {
 
 #[test]
 fn own_runtime() {
-    let program = Program::start(env!("CARGO_BIN_EXE_released-own-runtime"), &[]);
+    let program = start("own_runtime", &[]);
     program.await_line("held for");
     program.finish();
+}
+
+/// Starts an example of `example_programs.rs`.
+fn start(example: &str, arguments: &[String]) -> Program {
+    let path = env::var_os("REDLOCK_RELEASED_EXAMPLES").expect("run `cargo xtask released`");
+    let mut command = Command::new(path);
+    Program::spawn(command.env("REDLOCK_EXAMPLE", example).args(arguments))
 }

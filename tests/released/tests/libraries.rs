@@ -1,62 +1,75 @@
-//! Runs the released tests of queues and of the adapter for tokio.
+//! Runs the released tests of queues and of the adapters.
+
+mod features;
 
 #[rustfmt::skip]
-#[path = ".."]
+#[path = "../../../target/released-sources"]
 mod released_queue {
     // `crashes` and `suspects` import these from their parent.
     use crate::{HOUR, start};
 
-    #[path = "2bf268d/redlock-claims/tests/queue/claims.rs"]
+    #[path = "2bf268d/crates/redlock-claims/tests/queue/claims.rs"]
     mod claims;
-    #[path = "2bf268d/redlock-claims/tests/queue/items.rs"]
+    #[path = "2bf268d/crates/redlock-claims/tests/queue/items.rs"]
     mod items;
-    #[path = "2bf268d/redlock-claims/tests/queue/support.rs"]
+    #[path = "2bf268d/crates/redlock-claims/tests/queue/support.rs"]
     pub(crate) mod support;
-    #[path = "3fb1bc4/redlock-claims/tests/queue/blocking.rs"]
+    #[path = "3fb1bc4/crates/redlock-claims/tests/queue/blocking.rs"]
     mod blocking;
-    #[path = "3fb1bc4/redlock-claims/tests/smol.rs"]
+    #[path = "3fb1bc4/crates/redlock-claims/tests/smol.rs"]
     mod smol;
-    #[path = "127be6e/redlock-claims/tests/queue/memory/crashes.rs"]
+    #[path = "127be6e/crates/redlock-claims/tests/queue/memory/crashes.rs"]
     mod crashes;
-    #[path = "127be6e/redlock-claims/tests/queue/inspect.rs"]
+    #[path = "127be6e/crates/redlock-claims/tests/queue/inspect.rs"]
     mod inspect;
-    #[path = "127be6e/redlock-claims/tests/queue/stats.rs"]
+    #[path = "127be6e/crates/redlock-claims/tests/queue/stats.rs"]
     mod stats;
-    #[path = "9ec0e89/redlock-claims/tests/queue/blocking.rs"]
+    #[path = "9ec0e89/crates/redlock-claims/tests/queue/blocking.rs"]
     mod blocking_items;
-    #[path = "9ec0e89/redlock-claims/tests/queue/inspect.rs"]
+    #[path = "9ec0e89/crates/redlock-claims/tests/queue/inspect.rs"]
     mod cut_reasons;
-    #[path = "9ec0e89/redlock-claims/tests/queue/memory/crashes.rs"]
+    #[path = "9ec0e89/crates/redlock-claims/tests/queue/memory/crashes.rs"]
     mod suspects;
-    #[path = "f61c7b3/redlock-claims/tests/queue/batches/dead_letters.rs"]
+    #[path = "f61c7b3/crates/redlock-claims/tests/queue/batches/dead_letters.rs"]
     mod dead_letters;
+    #[path = "3485c63/crates/redlock-claims/tests/queue/transient.rs"]
+    mod transient;
 }
 
 #[rustfmt::skip]
-#[path = ".."]
+#[path = "../../../target/released-sources"]
 mod released_tokio {
-    #[path = "82bc3c5/redlock-tokio/tests/turns.rs"]
+    #[path = "82bc3c5/crates/redlock-tokio/tests/turns.rs"]
     mod turns;
-    #[path = "2bf268d/redlock-tokio/tests/in_memory/lock_all.rs"]
+    #[path = "2bf268d/crates/redlock-tokio/tests/in_memory/lock_all.rs"]
     mod lock_all;
-    #[path = "2bf268d/redlock-tokio/tests/in_memory/locks.rs"]
+    #[path = "2bf268d/crates/redlock-tokio/tests/in_memory/locks.rs"]
     mod locks;
-    #[path = "3fb1bc4/redlock-tokio/tests/in_memory/hand_over.rs"]
+    #[path = "3fb1bc4/crates/redlock-tokio/tests/in_memory/hand_over.rs"]
     mod hand_over;
-    #[path = "3fb1bc4/redlock-tokio/tests/in_memory/holder.rs"]
+    #[path = "3fb1bc4/crates/redlock-tokio/tests/in_memory/holder.rs"]
     mod holder;
-    #[path = "3fb1bc4/redlock-tokio/tests/in_memory/run_within.rs"]
+    #[path = "3fb1bc4/crates/redlock-tokio/tests/in_memory/run_within.rs"]
     mod run_within;
-    #[path = "3fb1bc4/redlock-tokio/tests/in_memory/shared_fencing.rs"]
+    #[path = "3fb1bc4/crates/redlock-tokio/tests/in_memory/shared_fencing.rs"]
     mod shared_fencing;
-    #[path = "127be6e/redlock-tokio/tests/in_memory/health.rs"]
+    #[path = "127be6e/crates/redlock-tokio/tests/in_memory/health.rs"]
     mod health;
-    #[path = "f61c7b3/redlock-tokio/tests/in_memory/health.rs"]
+    #[path = "f61c7b3/crates/redlock-tokio/tests/in_memory/health.rs"]
     mod listener;
-    #[path = "f61c7b3/redlock-tokio/tests/in_memory/spellings.rs"]
+    #[path = "f61c7b3/crates/redlock-tokio/tests/in_memory/spellings.rs"]
     mod spellings;
-    #[path = "9ec0e89/redlock-tokio/tests/contended/foreign_keys.rs"]
+    #[path = "9ec0e89/crates/redlock-tokio/tests/contended/foreign_keys.rs"]
     mod foreign_keys;
+    #[path = "3485c63/crates/redlock-tokio/tests/in_memory/listener.rs"]
+    mod closing_events;
+}
+
+#[rustfmt::skip]
+#[path = "../../../target/released-sources"]
+mod released_blocking {
+    #[path = "3485c63/crates/redlock-blocking/tests/threads/listener.rs"]
+    mod listener;
 }
 
 use std::time::Duration;

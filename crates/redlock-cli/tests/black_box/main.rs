@@ -26,15 +26,3 @@ mod services;
 mod signals;
 #[cfg(target_os = "linux")]
 mod work;
-
-/// The tests of `redlock queue` in a released state.
-#[rustfmt::skip]
-#[allow(clippy::all, deprecated, unused, reason = "released files are not edited")]
-#[path = "../../../../tests/released/127be6e/redlock-cli/tests/black_box/queue/mod.rs"]
-mod released_queue;
-
-/// The tests of the exit codes in a released state.
-#[rustfmt::skip]
-#[allow(clippy::all, deprecated, unused, reason = "released files are not edited")]
-#[path = "../../../../tests/released/f61c7b3/redlock-cli/tests/black_box/run/exit_codes.rs"]
-mod released_exit_codes;

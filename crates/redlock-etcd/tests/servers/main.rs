@@ -19,15 +19,6 @@ mod relay;
 mod repeated_requests;
 mod several;
 
-/// The tests of the released states.
-#[rustfmt::skip]
-#[allow(clippy::all, deprecated, unused, reason = "released files are not edited")]
-#[path = "../../../../tests/released"]
-mod released {
-    #[path = "2bf268d/redlock-etcd/tests/servers/one_member.rs"]
-    mod one_member;
-}
-
 use std::time::Duration;
 
 use redlock_etcd::EtcdNode;

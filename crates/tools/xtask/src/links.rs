@@ -54,8 +54,7 @@ fn broken_links(root: &Path) -> io::Result<Vec<String>> {
     Ok(broken)
 }
 
-/// Lists the files to check. Leaves out hidden and built ones, and the folders of released states, which are never
-/// edited.
+/// Lists the files to check. Leaves out hidden and built ones.
 fn text_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -66,9 +65,7 @@ fn text_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
         );
         let is_hidden = name.starts_with('.') && name != ".github";
         let is_built = name == "target" || path.join("CACHEDIR.TAG").exists();
-        let is_released =
-            folder.ends_with("tests/released") && name.chars().all(|c| c.is_ascii_hexdigit());
-        if is_hidden || is_built || is_released {
+        if is_hidden || is_built {
             continue;
         }
         if entry.file_type()?.is_dir() {
@@ -185,13 +182,12 @@ mod tests {
     }
 
     #[test]
-    fn pages_in_sources_must_exist_unless_the_source_is_released() {
+    fn pages_in_sources_must_exist() {
         let text = "/// See `DOCS/a.md#once`.\nfail(\"see DOCS/c.md.\")";
         let lines = [
             "src/b.rs:1: DOCS/a.md#once: no such heading",
             "src/b.rs:2: DOCS/c.md: no such file",
         ];
         assert_eq!(broken("src/b.rs", text), lines);
-        assert_eq!(broken("tests/released/82bc3c5/b.rs", text), [""; 0]);
     }
 }

@@ -56,6 +56,8 @@ Tasks:
   packages        makes the packages that would be published, and uses them as users do: builds the quickstart and
                   installs the program redlock, with the crates from these packages and from git, and runs both on a
                   real server. Publishes nothing
+  released        runs examples and tests of the released states with the current crates. Needs the history of git.
+                  `check` does that too
   servers [all|NAME,...]
                   provides the servers that the tests can be run with, all by default, and lists them: redis-6.2,
                   redis-8.8, valkey-9.1, kvrocks-2.14, which take micromamba; and the system's redis, haproxy and
@@ -101,6 +103,7 @@ fn main() -> ExitCode {
         Ok(Task::Fuzz(options)) => fuzz::run(&options),
         Ok(Task::Links) => links::check(),
         Ok(Task::Packages) => packages::run(),
+        Ok(Task::Released) => test::released(),
         Ok(Task::Servers(entries)) => servers::run(&entries),
         Ok(Task::Sim(options)) => programs::sim(&options),
         Ok(Task::Test(options)) => test::run(&options),
@@ -136,6 +139,7 @@ enum Task {
     Fuzz(fuzz::Options),
     Links,
     Packages,
+    Released,
     Servers(Vec<&'static servers::Entry>),
     Sim(Vec<String>),
     Test(test::Options),
@@ -164,6 +168,7 @@ impl Task {
             ["fuzz", options @ ..] => fuzz::Options::parse(options).map(Self::Fuzz),
             ["links"] => Ok(Self::Links),
             ["packages"] => Ok(Self::Packages),
+            ["released"] => Ok(Self::Released),
             ["servers"] => servers::select("all").map(Self::Servers),
             ["servers", names] => servers::select(names).map(Self::Servers),
             ["sim", ..] => Ok(Self::Sim(arguments[1..].to_vec())),

@@ -6,7 +6,7 @@ use redlock_tokio::Manager;
 
 /// The probes import `api`, `wait` and `work` from their parent.
 #[rustfmt::skip]
-#[path = "../../3fb1bc4/tests/mixed/tests/runtimes/features"]
+#[path = "../../../../target/released-sources/3fb1bc4/tests/mixed/tests/runtimes/features"]
 mod on_tokio {
     pub(super) mod probes;
 
@@ -27,7 +27,7 @@ mod on_tokio {
 
 /// Returns the table for the probes.
 fn page() -> String {
-    include_str!("../../3fb1bc4/docs/features.md").to_owned()
+    include_str!("../../../../target/released-sources/3fb1bc4/docs/features.md").to_owned()
 }
 
 #[test]

@@ -20,11 +20,11 @@ pub struct Program {
 
 impl Program {
     pub fn start(path: impl AsRef<OsStr>, arguments: &[String]) -> Self {
-        let mut command = Command::new(path);
-        command
-            .args(arguments)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped());
+        Self::spawn(Command::new(path).args(arguments))
+    }
+
+    pub fn spawn(command: &mut Command) -> Self {
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command
             .spawn()
             .unwrap_or_else(|error| panic!("{command:?}: {error}"));

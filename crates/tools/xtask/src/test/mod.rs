@@ -8,12 +8,14 @@ mod options;
 mod ordinary;
 mod output;
 mod quiet;
+mod released;
 mod side_by_side;
 mod suite;
 mod upgrade;
 mod valkey;
 
 pub(crate) use self::options::Options;
+pub(crate) use self::released::run as released;
 pub(crate) use self::upgrade::run as upgrade;
 
 /// Runs the checks that the options choose.

@@ -38,13 +38,15 @@ pub(super) fn set_apart(jobs: &mut Vec<Job>) -> Result<(), String> {
 }
 
 /// Checks that each of these tests exists. Otherwise a test that was renamed would run beside others unnoticed.
-pub(super) fn check_names(jobs: &[Job]) -> Result<(), String> {
+pub(super) fn check_names(jobs: &[Job], has_released: bool) -> Result<(), String> {
     let tests = jobs
         .iter()
         .map(Job::tests)
         .collect::<Result<Vec<_>, _>>()?
         .concat();
-    let missing = names().find(|part| !tests.iter().any(|test| test.contains(*part)));
+    let missing = names()
+        .filter(|part| has_released || !part.starts_with("released_"))
+        .find(|part| !tests.iter().any(|test| test.contains(*part)));
     missing.map_or(Ok(()), |part| {
         Err(format!(
             "no test is called {part}: see quiet.txt of the harness"
@@ -84,7 +86,7 @@ mod tests {
         assert!(alone.command.get_args().eq(["--exact", &test]));
         assert!(alone.command.get_envs().eq(others.command.get_envs()));
         assert!(
-            check_names(&jobs[..1])
+            check_names(&jobs[..1], true)
                 .unwrap_err()
                 .contains(names().nth(1).unwrap())
         );

@@ -59,15 +59,6 @@ mod later {
     pub(super) const MAIN: fn() = main;
 }
 
-#[allow(clippy::all, deprecated, reason = "released files are not edited")]
-mod released {
-    include!(concat!(
-        std::env!("OUT_DIR"),
-        "/released-guide/queue-worker/1.rs"
-    ));
-    pub(super) const MAIN: fn() = main;
-}
-
 const PNG: &[u8] = b"\x89PNG";
 
 /// The process that adds items.
@@ -78,18 +69,17 @@ struct Producer {
 
 impl Producer {
     fn new(site: &Site) -> Self {
-        Self::of_queue(site, "lock:{thumbnails}")
-    }
-
-    fn of_queue(site: &Site, name: &str) -> Self {
         fs::create_dir(site.folder.join("uploads")).unwrap();
         let config = Config::builder()
             .ttl(10 * HANG_LIMIT)
             .operation_timeout(HANG_LIMIT)
             .build()
             .unwrap();
-        let images =
-            Claims::new(&Manager::single(site.server.url(), config).unwrap(), name).unwrap();
+        let images = Claims::new(
+            &Manager::single(site.server.url(), config).unwrap(),
+            "lock:{thumbnails}",
+        )
+        .unwrap();
         Self {
             images,
             runtime: Runtime::new().unwrap(),
@@ -235,21 +225,13 @@ fn work_that_hangs_in_a_thread_is_tried_again_and_does_not_prevent_a_stop() {
     };
     let producer = Producer::new(&site);
     producer.upload(&site, 1, None);
-    stop_while_the_work_hangs(&site, &producer);
-}
-
-/// Takes the place of the released test of this case: see `tests/released/README.md`.
-#[test]
-fn released_worker_stops_although_its_work_hangs() {
-    let Some(site) = Site::start(released::MAIN) else {
-        return;
-    };
-    let producer = Producer::of_queue(&site, "thumbnails");
-    producer
-        .runtime
-        .block_on(producer.images.add("image-1", "uploads/1.png"))
-        .unwrap();
-    stop_while_the_work_hangs(&site, &producer);
+    let (worker, _writer) = start_hanging_work(&site);
+    worker.stop();
+    assert_eq!(
+        site.count("\"image-1\" is tried again in 10s: timed out"),
+        1
+    );
+    producer.await_counts([0, 1, 0]);
 }
 
 /// Starts a worker, and waits until it reads image 1. That lasts until the file is dropped.
@@ -269,16 +251,6 @@ fn start_hanging_work(site: &Site) -> (Process, File) {
     let opening = thread::spawn(|| File::create(pipe).unwrap());
     wait_until("it works", HANG_LIMIT, || opening.is_finished());
     (worker, opening.join().unwrap())
-}
-
-fn stop_while_the_work_hangs(site: &Site, producer: &Producer) {
-    let (worker, _writer) = start_hanging_work(site);
-    worker.stop();
-    assert_eq!(
-        site.count("\"image-1\" is tried again in 10s: timed out"),
-        1
-    );
-    producer.await_counts([0, 1, 0]);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::test::environment::TestEnvironment;
 use crate::test::output::Count;
 use crate::test::side_by_side::{self, Job, Kind};
 use crate::test::valkey::Valkey;
-use crate::test::{matrix, quiet, suite};
+use crate::test::{matrix, quiet, released, suite};
 use crate::{api, dependencies, imports, links, packages};
 
 /// Runs all steps until one fails, and prints a summary. Returns the tests and servers that could not run.
@@ -88,12 +88,13 @@ fn tools() -> Result<(), String> {
 }
 
 /// The test programs that take longest. They start first, so that none of them runs alone at the end.
-const LONGEST: [&str; 11] = [
+const LONGEST: [&str; 12] = [
     "simulation",
     "drills",
     "black_box",
     "etcd/tests",
     "runtimes",
+    "mixed/tests/released/",
     "tests/cluster/",
     "real_servers",
     "tests/queue/",
@@ -101,9 +102,6 @@ const LONGEST: [&str; 11] = [
     "contended",
     "tests/requests/",
 ];
-
-/// A released test with a race of its own. `tests/released/README.md` names the test that takes its place.
-const REPLACED: &str = "released_guide::queue_worker::work_that_hangs_in_a_thread_is_tried_again_and_does_not_prevent_a_stop";
 
 /// The result of the tests.
 struct Tested {
@@ -118,14 +116,27 @@ fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey) -> Result<Te
     let programs = steps.run("build, lints, documentation", builds::all_test_programs)?;
     let environment = TestEnvironment::new(servers.program.clone(), false)?;
     let second = TestEnvironment::new(valkey.program().map(|program| program.path.clone()), false)?;
+
+    let has_history = released::require_history().is_ok();
+    let mut not_run = Vec::new();
+    let released_jobs = if has_history {
+        steps.run("build of the released programs", || {
+            released::jobs(&environment)
+        })?
+    } else {
+        not_run.push(released::NOT_RUN.to_owned());
+        Vec::new()
+    };
+
     steps.run("tests, lints without the features of tests", || {
         let mut all: Vec<Job> = programs
             .iter()
             .map(|program| program.job(&environment))
             .collect();
+        all.extend(released_jobs);
         // Other systems lack some of these tests.
         if cfg!(target_os = "linux") {
-            quiet::check_names(&all)?;
+            quiet::check_names(&all, has_history)?;
         }
         suite::skip_repetitions(&mut all);
         let mut jobs = Vec::new();
@@ -135,7 +146,7 @@ fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey) -> Result<Te
                     .iter()
                     .any(|part| part.source == job.name && part.has(test))
             };
-            jobs.extend(job.only(|test| !has_run(test) && test != REPLACED)?);
+            jobs.extend(job.only(|test| !has_run(test))?);
         }
         if let Some(program) = valkey.program() {
             jobs.extend(matrix::jobs(&programs, program, &second)?);
@@ -161,9 +172,7 @@ fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey) -> Result<Te
         );
         let count = side_by_side::run(jobs, &environment)?;
         second.finish()?;
-        Ok(Tested {
-            count,
-            not_run: environment.finish()?,
-        })
+        not_run.extend(environment.finish()?);
+        Ok(Tested { count, not_run })
     })
 }

@@ -35,7 +35,7 @@ fn schedule(jobs: &mut Vec<Job>) -> Result<(), String> {
 }
 
 /// Returns the last lines of a summary. They say "all passed" only if all tests ran.
-fn last_lines(not_run: &[String]) -> String {
+pub(super) fn last_lines(not_run: &[String]) -> String {
     if not_run.is_empty() {
         return "all passed\n".to_owned();
     }
