@@ -8,7 +8,9 @@ use std::fmt;
 use redis::RedisWrite as _;
 
 /// Writes the line before an array or a string: its type and its length.
-#[inline]
+///
+/// Most lengths are constants. Inlining saves about 1 % of the instructions of a cycle.
+#[inline(always)]
 fn head(bytes: &mut Vec<u8>, what: u8, number: usize) {
     // Nearly all lengths have one or two digits, and this runs for each word of each command.
     match (number / 10, (number % 10) as u8) {
