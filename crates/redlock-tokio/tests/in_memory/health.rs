@@ -37,12 +37,33 @@ async fn busy_node_is_not_down_while_it_replies_to_other_requests() {
     let behind = async {
         sleep(ms(10)).await;
         server.set_reply_delay(ms(800));
-        second.try_acquire().await
+        second.try_acquire().await.unwrap_err();
+        outage(&manager, 0)
     };
-    let (in_time, late) = tokio::join!(first.try_acquire(), behind);
+    let in_time = async {
+        let lease = first.try_acquire().await.unwrap();
+        server.set_reply_delay(ms(400));
+        lease.release().await.unwrap();
+    };
 
-    assert!(in_time.is_ok() && late.is_err());
-    assert_eq!(outage(&manager, 0), None);
+    assert_eq!(tokio::join!(in_time, behind).1, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_that_freezes_after_a_reply_is_down_without_a_further_request() {
+    let server = MemoryServer::new(Tokio::default());
+    let manager = Manager::single(&server, Config::default()).unwrap();
+
+    server.set_reply_delay(ms(20));
+    let behind = async {
+        sleep(ms(10)).await;
+        server.lose_requests(true);
+        manager.holder("b").await
+    };
+    let (replied, silent) = tokio::join!(manager.holder("a"), behind);
+
+    assert!(replied.is_ok() && silent.is_err());
+    assert!(outage(&manager, 0).is_some());
 }
 
 #[tokio::test(start_paused = true)]

@@ -31,10 +31,12 @@ struct DueReplies {
 }
 
 impl DueReplies {
-    /// Returns whether the node has replied to no request since this one was sent. Otherwise it is
-    /// only busy, and the timeout of this request is no outage.
-    const fn is_silent_since(&self, number: u64) -> bool {
-        number > self.newest_at_reply
+    /// Returns whether the timeout of this request, which has been removed, is an outage.
+    ///
+    /// A node that has replied since the request was sent may be only busy. It may also have frozen
+    /// after that reply, so another request must be left to show which.
+    fn is_outage(&self, number: u64) -> bool {
+        number > self.newest_at_reply || self.due.is_empty()
     }
 }
 
@@ -96,8 +98,7 @@ impl Observer {
                 && now >= *oldest.get()
             {
                 let (number, due) = oldest.remove_entry();
-                if requests.is_silent_since(number) && silent_since.is_none_or(|since| due < since)
-                {
+                if requests.is_outage(number) && silent_since.is_none_or(|since| due < since) {
                     silent_since = Some(due);
                 }
             }
@@ -170,7 +171,7 @@ impl Expected {
                 Ok(_) => now > due,
                 Err(fault) => fault.cause().kind() == CauseKind::Timeout,
             };
-            if is_late && !requests.is_silent_since(number) {
+            if is_late && !requests.is_outage(number) {
                 return None;
             }
             if result.is_ok() && !is_late {
@@ -206,7 +207,7 @@ impl Drop for Expected {
         self.observer.update(|requests| {
             let due = requests.due.remove(&number)?;
             // A caller that gives up early shows nothing about the node.
-            if now < due || !requests.is_silent_since(number) {
+            if now < due || !requests.is_outage(number) {
                 return None;
             }
             self.observer.on_silence(due)
