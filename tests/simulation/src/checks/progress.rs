@@ -4,6 +4,7 @@ use redlock_core::Token;
 
 use super::call::{Call, LockKind, Mode};
 use crate::choices::{Millis, millis};
+use crate::scenario::Feature;
 use crate::world::history::{Role, Short};
 use crate::world::sentinel::SENTINELS;
 use crate::world::state::State;
@@ -53,6 +54,20 @@ impl State {
         }
     }
 
+    /// Returns whether the window of a client may be full. That takes a quorum that has failed, and more than eight
+    /// attempts at once.
+    pub(crate) fn may_lack_room(&self, client: usize, since: Millis) -> bool {
+        let scenario = &self.scenario;
+        let attempts_per_call = if scenario.has(Feature::Locks) || scenario.has(Feature::LockAny) {
+            scenario.resources.len()
+        } else {
+            1
+        };
+
+        let has_many_attempts = scenario.clients[client].callers * attempts_per_call > 8;
+        has_many_attempts && self.disturbed_nodes(client, since) > scenario.nodes / 2
+    }
+
     /// Checks an acquire that has just ended.
     pub(crate) fn check_acquire_duration(&mut self, call: &Call) {
         let attempt = millis(call.config.operation_timeout());
@@ -72,6 +87,9 @@ impl State {
         };
         let more = more + split_votes * 6 * attempt;
         let mut bound = more + acquire_bound(call, attempt);
+        if self.may_lack_room(call.client, call.begun) {
+            bound += attempt;
+        }
         if matches!(call.mode, Mode::Acquire | Mode::Run) {
             bound = self.with_wait_for_leader(call.client, call.begun, bound);
         }

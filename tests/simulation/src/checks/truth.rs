@@ -146,6 +146,7 @@ impl State {
                 }
                 // An attempt may have less time than a reply takes. `check_reason` judges what follows from that.
                 CauseKind::Timeout => true,
+                CauseKind::Overloaded => self.may_lack_room(client, since),
                 CauseKind::NotCounted => self.disturbed_nodes(client, since) > 0,
                 // An acquire that has failed at the other nodes is not sent again in another syntax.
                 CauseKind::NoScripts => !self.scenario.has_scripts,

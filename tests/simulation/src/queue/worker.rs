@@ -264,7 +264,16 @@ impl Worker {
         let text = format!("client {client}: {name} = {result:?}");
         let mut state = self.world.state();
         state.note(format_args!("{text}"));
-        state.check_duration(client, name, begun, bound);
+
+        // After the claims of a burst have timed out, further ones wait for room in the window.
+        let may_lack_room = name == "claim" && state.is_disturbed(client, 0, begun);
+        let wait = if may_lack_room {
+            self.world.scenario.timeout
+        } else {
+            0
+        };
+        state.check_duration(client, name, begun, bound + wait);
+
         if let Err(error) = &result {
             let has_reason = state.closed_at[client].is_some()
                 || (error.is_transient() && state.is_disturbed(client, 0, begun));
