@@ -59,7 +59,7 @@ impl State {
     pub(crate) fn may_lack_room(&self, client: usize, since: Millis) -> bool {
         let scenario = &self.scenario;
         let attempts_per_call = if scenario.has(Feature::Locks) || scenario.has(Feature::LockAny) {
-            scenario.resources.len()
+            scenario.resources.len() as u64
         } else {
             1
         };
