@@ -8,10 +8,7 @@ use std::fmt;
 use redis::RedisWrite as _;
 
 /// Writes the line before an array or a string: its type and its length.
-///
-/// Most lengths are constants. Inlining this and its callers saves about 1 % of the instructions of
-/// a cycle.
-#[inline(always)]
+#[inline]
 fn head(bytes: &mut Vec<u8>, what: u8, number: usize) {
     // Nearly all lengths have one or two digits, and this runs for each word of each command.
     match (number / 10, (number % 10) as u8) {
@@ -54,7 +51,7 @@ impl PackedPipeline {
 
     /// Appends a command that begins with these words. The caller adds `more` of them with
     /// [`word`](Self::word).
-    #[inline(always)]
+    #[inline]
     pub(crate) fn push<const N: usize>(&mut self, words: [&[u8]; N], more: usize) {
         self.count += 1;
         head(&mut self.bytes, b'*', N + more);
@@ -63,7 +60,7 @@ impl PackedPipeline {
         }
     }
 
-    #[inline(always)]
+    #[inline]
     pub(crate) fn word(&mut self, word: &[u8]) {
         head(&mut self.bytes, b'$', word.len());
         self.bytes.extend_from_slice(word);
