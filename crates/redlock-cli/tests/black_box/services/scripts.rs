@@ -196,6 +196,9 @@ fn consumer_of_a_stopped_producer_reports_no_success() {
             "sh producer > >(sh consumer)",
             "perl -e 'mkdir q(begun); sleep 600' >(sh consumer)",
             "perl -e 'mkdir q(begun); sleep 600' > >(sh consumer)",
+            // If the producer got its signal first, those for `sleep` would let the consumer finish.
+            "exec 3> >(sh consumer); for i in {1..100}; do sleep 600 3>&- & done
+                perl -e 'mkdir q(begun); sleep 600' /dev/fd/3",
         ] {
             for log in [":", "exec > >(tee out) 2>&1"] {
                 let job = Job::new();

@@ -151,8 +151,8 @@ fn groups_in_order(work: &Work) -> Vec<Group<'_>> {
     groups
 }
 
-/// Returns each parent before its children, and the youngest child first. Only a child that reads
-/// the output of its parent comes before that.
+/// Returns each parent before its children, and the youngest child first. Only a process that reads
+/// the output of its parent or of a younger sibling comes before that one.
 ///
 /// A script must not see its step end, and go on to the next one. A consumer, such as the last
 /// stage of a pipeline, must not see the end of its input, and take that for success.
@@ -164,8 +164,10 @@ fn processes_in_order(work: &Work) -> Vec<&Process> {
     let mut children: BTreeMap<i32, Vec<&Process>> = BTreeMap::new();
     let mut readers: BTreeMap<i32, Vec<&Process>> = BTreeMap::new();
     for process in oldest_first {
-        // The roots are the processes without a parent in the work, which includes the command.
-        if work.is_orphan(process) {
+        if let Some(producer) = process.producer.and_then(|pid| work.find(pid)) {
+            readers.entry(producer.pid).or_default().push(process);
+        } else if work.is_orphan(process) {
+            // The roots are the processes without a parent in the work, which includes the command.
             stack.push(process);
         } else if process.reads.is_some() {
             readers.entry(process.parent).or_default().push(process);
