@@ -44,7 +44,9 @@ use crate::wait::{Advice, LastAttempt, Permit, RecentLeases, Start, Turn, Votes}
 /// The permit is passed on only after the deletes are sent, or when the lease is settled. That
 /// happens once.
 pub(super) struct LockedLease {
-    machine: LeaseMachine,
+    /// Boxed, because glibc allocates more than 1,000 bytes on a slower path. As one allocation, a
+    /// lease costs 1,024 tasks about 5 % of their rate.
+    machine: Box<LeaseMachine>,
     labels: Option<Box<Labels>>,
     completions: Completions,
     stopwatch: Stopwatch,
@@ -121,7 +123,7 @@ impl LockedLease {
         let labels = label.map(|label| Labels::new(&context.runtime, label));
 
         Self {
-            machine,
+            machine: Box::new(machine),
             labels,
             completions: Completions::default(),
             stopwatch: Stopwatch::STOPPED,
