@@ -1,12 +1,12 @@
 //! Calls that are made together share scripts, and each has its own result.
 
 use futures_util::FutureExt as _;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use redis::cmd;
 use redlock_claims::{Added, Claims, MAX_PAYLOAD};
 use redlock_tests::harness::{HANG_LIMIT, Server, own_servers};
 use redlock_tokio::{Config, Error, Manager, MemoryServer, Tokio};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::support::{Claim, Fixture, claim, ms, numbers, queue};
 
@@ -119,12 +119,17 @@ async fn burst_has_the_text_of_its_script_once() {
     );
     let ids = Vec::from_iter((0..30).map(|id| id.to_string()));
     for texts in [1, 2] {
-        assert!(
-            join_all(ids.iter().map(|id| queue.add_or_update(id, "")))
-                .await
-                .iter()
-                .all(Result::is_ok)
-        );
+        // The burst has two scripts. If their `NOSCRIPT` errors were read one by one, each would
+        // get the text. A frozen server replies to both together.
+        server.freeze();
+        let burst = join_all(ids.iter().map(|id| queue.add_or_update(id, "")));
+        let thaw = async {
+            sleep(ms(50)).await;
+            server.thaw();
+        };
+        let (results, ()) = join(burst, thaw).await;
+
+        assert!(results.iter().all(Result::is_ok));
         assert_eq!(server.command_calls("eval"), texts);
         cmd("SCRIPT")
             .arg("FLUSH")

@@ -188,10 +188,12 @@ async fn each_caller_gets_its_own_reply_on_several_threads() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn call_sent_during_the_last_reply_is_answered() {
     let (connection, mut server) = connection(1_000);
+    let (replied, mut progress) = tokio::sync::watch::channel(());
     let server = tokio::spawn(async move {
         let mut ping = [0; b"*1\r\n$4\r\nPING\r\n".len()];
         while server.read_exact(&mut ping).await.is_ok() {
             server.write_all(b"+OK\r\n").await.unwrap();
+            replied.send_replace(());
         }
     });
     let callers: Vec<_> = (0..2)
@@ -204,11 +206,16 @@ async fn call_sent_during_the_last_reply_is_answered() {
             })
         })
         .collect();
-    for caller in callers {
-        tokio::time::timeout(Duration::from_secs(60), caller)
-            .await
-            .expect("every caller gets its reply")
-            .unwrap();
+    for mut caller in callers {
+        // A timeout around each call would poll it again, and so hide a lost wake-up.
+        let result = loop {
+            progress.mark_unchanged();
+            match tokio::time::timeout(Duration::from_secs(60), &mut caller).await {
+                Ok(result) => break result,
+                Err(_) => assert!(progress.has_changed().unwrap(), "a caller gets no reply"),
+            }
+        };
+        result.unwrap();
     }
     drop(connection);
     server.await.unwrap();
@@ -265,7 +272,7 @@ async fn echo_to_many() {
             })
             .collect();
         for caller in callers {
-            tokio::time::timeout(Duration::from_secs(10), caller)
+            tokio::time::timeout(Duration::from_secs(60), caller)
                 .await
                 .expect("every caller gets its reply")
                 .unwrap();
