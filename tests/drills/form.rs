@@ -11,6 +11,7 @@
 //! | `down-after-milliseconds`, `failover-timeout` | 30 s, 180 s | 60 s, 10 s |
 //! | `cluster-node-timeout`, `cluster-require-full-coverage` | 15 s, yes | 60 s, no |
 //! | calls may fail while a slot moves, and until a new primary has a replica | yes | no, they wait |
+//! | after a replica behind Sentinel is stopped, new leases come within | 1 s | 5 s |
 //! | members of a cluster hear of a change by | gossip | `CLUSTER MEET` |
 //! | a failover by sentinels begins | at once | when no sentinel is about to undo it |
 //! | rolling maintenance takes | all shards, and each node for a ttl | one shard, and the first node for a ttl |

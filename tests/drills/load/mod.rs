@@ -97,12 +97,22 @@ impl Load {
     /// Runs a step, which returns when the servers are ready. No call may fail, each client must get a new lease within
     /// a second, and the leader must renew its lease.
     pub(crate) fn step<T>(&self, name: &str, step: impl FnOnce() -> T) -> T {
+        self.step_within(PROGRESS_LIMIT, name, step)
+    }
+
+    /// Runs a step after which the clients have `limit` in place of a second.
+    pub(crate) fn step_within<T>(
+        &self,
+        limit: Duration,
+        name: &str,
+        step: impl FnOnce() -> T,
+    ) -> T {
         let result = step();
-        self.expect_progress(name);
+        self.expect_progress(name, limit);
         result
     }
 
-    /// The same for a step during which calls may fail.
+    /// Runs a step during which calls may fail.
     pub(crate) fn outage<T>(&self, name: &str, step: impl FnOnce() -> T) -> T {
         self.shared.judge.record().now.outage_edges += 1;
         let result = self.step(name, step);
@@ -151,13 +161,13 @@ impl Load {
                 let (took, ticks) = self.wait("a standby leads", || {
                     *self.shared.leader.borrow() != Some(number)
                 });
-                self.check_time("a standby leads", took, ticks, "no leader");
+                self.check_time("a standby leads", PROGRESS_LIMIT, took, ticks, "no leader");
             }
             self.clients.insert(
                 number,
                 Client::start(number, (self.connect)(), &self.shared),
             );
-            self.expect_progress("a client is replaced");
+            self.expect_progress("a client is replaced", PROGRESS_LIMIT);
         }
     }
 
@@ -212,14 +222,14 @@ impl Load {
         verdict
     }
 
-    fn expect_progress(&self, name: &str) {
+    fn expect_progress(&self, name: &str, limit: Duration) {
         let (took, ticks, last) = self.wait_for_progress(name);
-        self.check_time(name, took, ticks, &last);
+        self.check_time(name, limit, took, ticks, &last);
     }
 
-    fn check_time(&self, name: &str, took: Duration, ticks: u32, last: &str) {
+    fn check_time(&self, name: &str, limit: Duration, took: Duration, ticks: u32, last: &str) {
         println!("{name}: {took:.0?}");
-        if ticks > TICKS_PER_SECOND {
+        if ticks * TICK > limit {
             self.shared.judge.report(
                 Violation::Late,
                 format_args!("{name}: {took:.1?} for {last}"),
@@ -356,5 +366,7 @@ fn queue_name() -> String {
         .unwrap()
 }
 
-const TICKS_PER_SECOND: u32 = 20;
-const TICK: Duration = Duration::from_millis(1_000 / TICKS_PER_SECOND as u64);
+/// How soon after a step the manual promises new leases.
+pub(crate) const PROGRESS_LIMIT: Duration = Duration::from_secs(1);
+
+const TICK: Duration = Duration::from_millis(50);

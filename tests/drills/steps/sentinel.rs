@@ -10,7 +10,7 @@ use redlock_tests::harness::{
 use super::one_redis::{client, restart};
 use crate::access::{Access, reload_certificates, sentinel_rights};
 use crate::form::{self, is_long};
-use crate::load::{Load, keys_of};
+use crate::load::{Load, PROGRESS_LIMIT, keys_of};
 
 pub(crate) fn replace_a_client() {
     let (deployment, mut load) = start(&Access::plain());
@@ -170,14 +170,25 @@ fn fail_over(load: &Load, deployment: &SentinelDeployment, sentinel: usize) {
 }
 
 fn take_down(load: &Load, deployment: &SentinelDeployment, server: &Server) {
-    load.step("a sentinel or a replica is stopped", || server.shut_down());
+    let is_sentinel = deployment
+        .sentinels()
+        .iter()
+        .any(|sentinel| sentinel.port() == server.port());
+
+    if is_sentinel {
+        load.step("a sentinel is stopped", || server.shut_down());
+    } else {
+        let limit = if is_long() {
+            PROGRESS_LIMIT
+        } else {
+            WITH_LATE_SENTINEL
+        };
+        load.step_within(limit, "a replica is stopped", || server.shut_down());
+    }
+
     load.step("it is back", || {
         server.restart();
-        match deployment
-            .sentinels()
-            .iter()
-            .any(|sentinel| sentinel.port() == server.port())
-        {
+        match is_sentinel {
             true => thread::sleep(RESTARTED_SENTINEL),
             false => wait_until_in_sync(deployment, deployment.all_servers().len() - 1),
         }
@@ -206,3 +217,9 @@ fn finish(load: Load, deployment: &SentinelDeployment) {
 /// How long the manual says to wait after the restart of a sentinel, and after the start of a new one.
 const RESTARTED_SENTINEL: Duration = Duration::from_secs(2);
 const NEW_SENTINEL: Duration = Duration::from_secs(5);
+
+/// The time for new leases after a replica is stopped, in the short form.
+///
+/// On a busy machine, a sentinel is late now and then. Each time, a `WAIT` for the stopped replica blocks a connection for
+/// a second, and a change of holder takes several replies. The pause with a dead sentinel, about 7 s, exceeds this limit.
+const WITH_LATE_SENTINEL: Duration = Duration::from_secs(5);
