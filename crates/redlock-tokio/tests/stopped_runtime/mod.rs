@@ -167,7 +167,11 @@ fn manager(node: impl IntoNode<Tokio>) -> Manager {
 
 /// Returns a node whose connections need a task to write, as those with TLS do.
 fn client_node(server: &Server) -> impl IntoNode<Tokio> {
-    let client = redis::Client::open(server.url()).unwrap();
+    // Twemproxy closes the connection at `CLIENT SETINFO`.
+    let info: redis::ConnectionInfo = server.url().parse().unwrap();
+    let settings = info.redis_settings().clone().set_skip_set_lib_name();
+    let client = redis::Client::open(info.set_redis_settings(settings)).unwrap();
+
     Node::from_fn("client", move || {
         let client = client.clone();
         let config = redis::AsyncConnectionConfig::new()
