@@ -31,6 +31,7 @@ pub(super) const TWEMPROXY: &[Limit] = &[
     NO_INFO,
     NO_PASSWORDS,
     NO_UNKNOWN_COMMANDS,
+    NO_READ_AFTER_RESET,
 ];
 
 const NO_USERS: Limit = Limit {
@@ -117,6 +118,11 @@ const NO_UNKNOWN_COMMANDS: Limit = Limit {
         "trial_lease::replicas_of_other_servers_are_recognised",
         "trial_lease::unsupported_restart_guard_is_refused_with_the_reason",
     ],
+};
+
+const NO_READ_AFTER_RESET: Limit = Limit {
+    why: "it drops the last commands of a client that disconnects without reading its replies",
+    tests: &["stopped_runtime::leases_of_tasks_and_threads_are_released_without_close"],
 };
 
 const OTHER_ADMINISTRATION: Limit = Limit {
