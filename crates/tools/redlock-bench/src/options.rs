@@ -123,7 +123,10 @@ impl Options {
         let is_long = long && !self.long;
         match &self.only {
             Some(only) if matches!(group, Group::Held | Group::Overload) => {
-                group.name().contains(only) || workload.contains(only)
+                // `etcd` is a group, and also a part of the names of rows that take minutes.
+                let names_a_group = Group::ALL.iter().any(|group| group.name() == only);
+                let names_workload = !names_a_group && workload.contains(only);
+                group.name().contains(only) || names_workload
             }
             Some(only) => !is_long && (group.name().contains(only) || workload.contains(only)),
             None => !is_long,
@@ -205,5 +208,18 @@ mod tests {
             "8 tasks, 1 node",
             false
         ));
+    }
+
+    #[test]
+    fn name_of_a_group_selects_no_row_of_overload() {
+        let row = "2 times the capacity, etcd, one member";
+
+        let group = parse("--only etcd").unwrap();
+        assert!(group.wants(Group::Etcd, "etcd", false));
+        assert!(!group.wants(Group::Overload, row, true));
+
+        for line in ["--only overload", "--only member"] {
+            assert!(parse(line).unwrap().wants(Group::Overload, row, true));
+        }
     }
 }
