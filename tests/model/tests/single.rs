@@ -184,7 +184,7 @@ fn renewal() {
             coverage,
             ..Setup::new(1, 4, [holder, Plan::once()])
         },
-        52_944,
+        54_691,
     );
 }
 

@@ -5,11 +5,14 @@
 //! round is live at a time. A *repair* stores our key again at a node that lacks it. A *hand-over*
 //! passes the lease to another process, which *takes it over*. It begins with an extension that
 //! must get its whole ttl (`needs_whole_ttl`).
+//!
+//! A renewal whose round has ended without the replies of a quorum is *late*. These replies still
+//! count for it while the lease is held.
 
 use core::num::NonZeroU32;
 use core::time::Duration;
 
-use super::nodes::{NodeState, Verdict, VoteState, quorum_ttl};
+use super::nodes::{Grant, LateRenewals, NodeState, Verdict, VoteState, quorum_ttl};
 use super::outbox::Broadcast;
 use super::phase::{Held, MIN_PAUSE, Phase};
 use crate::command::{Kind, Vote};
@@ -18,6 +21,9 @@ use crate::error::{Error, ExtendError, LockLost, LossReason, NotHeld, Operation,
 use crate::id::{CommandId, NodeId};
 use crate::lease::{Event, LeaseMachine};
 use crate::time::Instant;
+
+/// By how much each further late renewal multiplies the pause before the next one.
+const BACKOFF_FACTOR: u32 = 4;
 
 /// The request.
 impl LeaseMachine {
@@ -72,6 +78,7 @@ impl LeaseMachine {
             requested_ttl: ttl,
             renew_at: None,
             failures: 0,
+            late_renewals: LateRenewals::default(),
             queued: None,
             prepares_hand_over: false,
         };
@@ -85,7 +92,8 @@ impl LeaseMachine {
 
         // If this acquire was a take-over, later repairs must not be sent as part of it.
         self.end_take_over();
-        self.schedule_renewal(ttl);
+        self.round.live = false;
+        self.schedule_renewal(self.round.started, ttl);
         self.outbox.push_event(Event::Acquired {
             valid_until,
             fencing: self.fencing,
@@ -151,6 +159,7 @@ impl LeaseMachine {
         // Any node may set the new ttl from this point on, so the lease must not rely on a longer
         // one.
         held.valid_until = held.valid_until.min(self.spec.valid_until(self.now, ttl));
+        held.late_renewals.remove_longer_than(ttl);
 
         let repair = operation == Operation::Renew && self.spec.config().repair();
         let extension = Broadcast {
@@ -219,10 +228,67 @@ impl LeaseMachine {
                 }
                 vote => VoteState::new(vote, extension.guaranteed_ttl),
             };
-            node.set_vote(id, vote);
+            node.set_vote(id, vote.clone());
+            self.count_late_vote(id, &vote);
         }
 
         self.decide_extension();
+    }
+
+    /// Counts a vote if it is for a late renewal.
+    fn count_late_vote(&mut self, id: CommandId, vote: &VoteState) {
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
+        if let Some(grant) = held.late_renewals.on_vote(id, vote) {
+            return self.renewed_late(grant);
+        }
+        held.late_renewals.remove_failed(&self.extensions);
+
+        // After a connection has ended, fewer replies are to come, and a long pause would only
+        // delay the try on the next connection.
+        let is_pausing = held.failures > 0 && !self.round.live;
+        if is_pausing {
+            let retry_at = self.now.saturating_add(self.renewal_pause());
+            if let Phase::Held(held) = &mut self.phase {
+                held.renew_at = held.renew_at.map(|renew_at| renew_at.min(retry_at));
+            }
+        }
+    }
+
+    /// Prolongs the lease by a late renewal that a quorum has granted, and plans the next one.
+    fn renewed_late(&mut self, grant: Grant) {
+        let valid_until = self.spec.valid_until(grant.started, grant.ttl);
+        let is_refused = self.possible_holders() < self.spec.quorum();
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
+        if is_refused || valid_until <= held.valid_until {
+            return;
+        }
+
+        held.valid_until = valid_until;
+        held.failures = 0;
+        self.outbox.push_event(Event::Renewed {
+            valid_until: held.end(),
+        });
+        self.schedule_renewal(grant.started, grant.ttl);
+
+        // At a slow node, the repetition that is in flight would time out too, and so would each
+        // one that follows it.
+        if self.round.live && self.round.operation == Operation::Renew {
+            self.keep_as_late_renewal();
+            self.begin_queued_extension();
+        }
+    }
+
+    /// Lets the missing replies of the current round count after its end.
+    fn keep_as_late_renewal(&mut self) {
+        if let Phase::Held(held) = &mut self.phase {
+            held.late_renewals
+                .add(self.round.started, held.requested_ttl, &self.nodes);
+            held.late_renewals.remove_failed(&self.extensions);
+        }
     }
 
     /// Decides the current round, if there is one, and whether the lease is lost. A reply that
@@ -238,7 +304,8 @@ impl LeaseMachine {
         };
 
         if verdict == Verdict::Won {
-            let granted = quorum_ttl(&self.nodes).unwrap_or(held.requested_ttl);
+            let votes = self.nodes.iter().map(|node| &node.vote);
+            let granted = quorum_ttl(votes).unwrap_or(held.requested_ttl);
             let valid_until = self.spec.valid_until(self.round.started, granted);
             if self.now < valid_until {
                 return self.extended(granted, valid_until);
@@ -262,6 +329,7 @@ impl LeaseMachine {
         // The old validity still holds: `begin_extension` has cut it to the requested ttl.
         held.valid_until = held.valid_until.max(valid_until);
         held.failures = 0;
+        held.late_renewals = LateRenewals::default();
 
         let valid_until = held.end();
         if self.round.operation == Operation::Extend {
@@ -272,7 +340,7 @@ impl LeaseMachine {
             self.outbox.push_event(Event::Renewed { valid_until });
         }
 
-        self.schedule_renewal(granted);
+        self.schedule_renewal(self.round.started, granted);
         self.begin_queued_extension();
     }
 
@@ -319,10 +387,8 @@ impl LeaseMachine {
             return self.lose(LossReason::RenewalFailed);
         }
 
-        // However long `retry_delay` is, the next try comes sooner than a regular renewal would.
-        let interval = config.renew_interval(held.ttl).unwrap_or_default();
-        let pause = config.retry_delay().min(interval / 2);
-        let retry_at = self.now.saturating_add(self.jittered(pause));
+        self.keep_as_late_renewal();
+        let retry_at = self.now.saturating_add(self.renewal_pause());
         if let Phase::Held(held) = &mut self.phase {
             held.renew_at = Some(retry_at);
         }
@@ -335,17 +401,43 @@ impl LeaseMachine {
         self.begin_queued_extension();
     }
 
-    /// Ends the round and schedules the next renewal, one interval after the start of the round.
+    /// Returns the pause after a failed renewal. It grows while earlier renewals are unanswered too,
+    /// because each further one adds to the backlog of a slow node.
+    fn renewal_pause(&self) -> Duration {
+        let config = self.spec.config();
+        let Phase::Held(held) = &self.phase else {
+            return MIN_PAUSE;
+        };
+
+        // However long `retry_delay` is, the next try comes sooner than a regular renewal would.
+        let interval = config.renew_interval(held.ttl).unwrap_or_default();
+        let shortest = config.retry_delay().min(interval / 2);
+
+        // A user who limits the tries wants to learn of an outage soon.
+        if config.renew_attempts().is_some() {
+            return self.jittered(shortest);
+        }
+
+        let unanswered = held.late_renewals.count_before(self.round.started);
+        let grown = shortest.saturating_mul(BACKOFF_FACTOR.saturating_pow(unanswered as u32));
+
+        // If the replies are lost, the lease needs further tries before it ends.
+        let time_left = held.valid_until.saturating_since(self.now);
+        let longest = (time_left / 4).min(interval / 2);
+
+        self.jittered(grown.min(longest).max(shortest))
+    }
+
+    /// Schedules the next renewal, one interval after the start of the round that has succeeded.
     /// `granted` may be less than the requested ttl, and then the interval is shorter too.
-    fn schedule_renewal(&mut self, granted: Ttl) {
-        self.round.live = false;
+    fn schedule_renewal(&mut self, started: Instant, granted: Ttl) {
+        self.lag.0 = Duration::ZERO;
         let Phase::Held(held) = &mut self.phase else {
             return;
         };
         let interval = self.spec.config().renew_interval(granted);
         let soonest = self.now.saturating_add(MIN_PAUSE);
-        held.renew_at =
-            interval.map(|interval| self.round.started.saturating_add(interval).max(soonest));
+        held.renew_at = interval.map(|interval| started.saturating_add(interval).max(soonest));
     }
 
     /// Ends the round, and starts the extension that has waited for it, if there is one.

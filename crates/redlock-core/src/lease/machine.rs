@@ -70,7 +70,8 @@ use crate::token::{FencingToken, Token};
 /// - A lease is held only after a quorum said yes, and only until `valid_until`. This time counts
 ///   from the `now` of the input that sent the commands, so a delay can only shorten it.
 /// - After `handle_timeout(t)` and a drain, the next timeout lies after `t`.
-/// - `valid_until` grows only by an extension that a quorum granted.
+/// - `valid_until` grows only by an extension that a quorum granted. The replies to a renewal
+///   count after its deadline too, but never after the lease has ended.
 /// - Each acquire, extension and release ends with exactly one terminal [`Event`](crate::Event), by
 ///   its deadline, whatever the nodes do.
 /// - One request or input adds at most [`max_outputs`](Self::max_outputs) outputs to the queue.
@@ -103,7 +104,9 @@ pub struct LeaseMachine {
     pub(super) extensions: Extensions,
     pub(super) cleanup: CleanupLog,
     pub(super) outbox: Outbox,
-    pub(super) stats: IgnoredByEq,
+    pub(super) stats: IgnoredByEq<MachineStats>,
+    /// For how long timers have been overdue since the last grant.
+    pub(super) lag: IgnoredByEq<Duration>,
 }
 
 /// The state of a [`LeaseMachine`].
@@ -151,6 +154,7 @@ impl LeaseMachine {
             cleanup: CleanupLog::for_nodes(nodes),
             outbox: Outbox::new(),
             stats: IgnoredByEq::default(),
+            lag: IgnoredByEq::default(),
             spec,
         }
     }
@@ -205,6 +209,7 @@ impl LeaseMachine {
         if now < self.now {
             self.stats.0.clock_regressions += 1;
         }
+        self.measure_lag(now);
         self.now = self.now.max(now);
 
         // Only the assertion below needs the length, and counting it walks the queue.

@@ -3,6 +3,7 @@
 mod acquire;
 mod fencing;
 mod held;
+mod lag;
 mod machine;
 mod nodes;
 mod outbox;

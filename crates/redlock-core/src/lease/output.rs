@@ -60,7 +60,8 @@ pub enum Event {
     },
     /// An extension failed.
     ExtendFailed(ExtendError),
-    /// An automatic renewal succeeded.
+    /// An automatic renewal succeeded. If its replies were late, it may have been reported as
+    /// [failed](Self::RenewFailed) before.
     Renewed {
         /// When the lease ends.
         valid_until: Instant,
@@ -69,7 +70,7 @@ pub enum Event {
     RenewFailed {
         /// How many renewals have failed in a row.
         failures: NonZeroU32,
-        /// When the next one is due.
+        /// When the next one is due, unless a late reply comes first.
         retry_at: Instant,
         /// The replies of the nodes.
         cause: QuorumError,
@@ -130,18 +131,18 @@ pub struct MachineStats {
     pub fencing_disagreements: u64,
 }
 
-/// The statistics of a machine. All values are equal, so counts never make two machines differ.
+/// A measurement of a machine. All values are equal, so they never make two machines differ.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct IgnoredByEq(pub(super) MachineStats);
+pub(super) struct IgnoredByEq<T>(pub(super) T);
 
-impl PartialEq for IgnoredByEq {
+impl<T> PartialEq for IgnoredByEq<T> {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for IgnoredByEq {}
+impl<T> Eq for IgnoredByEq<T> {}
 
-impl Hash for IgnoredByEq {
+impl<T> Hash for IgnoredByEq<T> {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }

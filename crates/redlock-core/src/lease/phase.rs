@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use core::time::Duration;
 
 use super::acquire::attempt_report::{AttemptFailure, AttemptReport};
+use super::nodes::LateRenewals;
 use crate::config::Ttl;
 use crate::error::LossReason;
 use crate::lease::TimerKind;
@@ -200,6 +201,7 @@ pub(super) struct Held {
     pub(super) renew_at: Option<Instant>,
     /// How many renewals have failed in a row.
     pub(super) failures: u32,
+    pub(super) late_renewals: LateRenewals,
     /// An extension that waits for the current round to end.
     pub(super) queued: Option<Ttl>,
     pub(super) prepares_hand_over: bool,

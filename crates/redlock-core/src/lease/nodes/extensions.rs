@@ -7,7 +7,7 @@ use crate::config::Ttl;
 use crate::id::{CommandId, NodeId};
 
 /// How many extensions may be without a reply at one node. One more, and the machine stops waiting
-/// for the oldest: from then on it counts as one that the node may execute at any time.
+/// for an old one: from then on it counts as one that the node may execute at any time.
 pub(crate) const MAX_PENDING: usize = 4;
 
 /// The extensions without a reply, in the order in which they were sent.
@@ -42,16 +42,23 @@ impl Extensions {
         self.pending.clear();
     }
 
-    /// Removes the oldest extension at `node` if it has [`MAX_PENDING`] of them. Returns its ttl.
+    /// Removes an old extension at `node` if it has [`MAX_PENDING`] of them. Returns its ttl.
     pub(crate) fn make_room(&mut self, node: NodeId) -> Option<Ttl> {
         if self.pending.len() < MAX_PENDING || self.at(node).count() < MAX_PENDING {
             return None;
         }
-        let oldest = self
-            .pending
-            .iter()
-            .position(|extension| extension.node == node)?;
-        Some(self.pending.remove(oldest).ttl)
+
+        // A slow node replies to the oldest first. If that one were always removed, no reply that
+        // takes longer than `MAX_PENDING` tries would count.
+        let oldest = self.at(node).next()?;
+        let removed = if oldest.answered_out_of_order {
+            oldest
+        } else {
+            self.at(node).nth(1)?
+        };
+
+        let position = self.find(removed.id)?;
+        Some(self.pending.remove(position).ttl)
     }
 
     /// Adds an extension that was sent. `uncertain` is the shortest ttl that the node may set at
@@ -127,9 +134,9 @@ mod tests {
             answered.map(|answered| (answered.node, answered.guaranteed_ttl)),
             Some((quick, long))
         );
-        assert_eq!(extensions.make_room(silent), Some(short), "the oldest");
+        assert_eq!(extensions.make_room(silent), Some(short));
         let next = extensions
-            .on_reply(extensions.find(CommandId::new(1)).unwrap(), &Vote::No)
+            .on_reply(extensions.find(CommandId::new(2)).unwrap(), &Vote::No)
             .unwrap();
         assert!(
             !next.answered_out_of_order,

@@ -3,6 +3,7 @@
 
 mod extensions;
 mod key_state;
+mod late_renewals;
 mod node_state;
 mod release_view;
 mod round;
@@ -10,6 +11,7 @@ mod vote_state;
 
 pub(super) use extensions::Extensions;
 pub(super) use key_state::{KeyState, NO_COMMAND, PendingWrite};
+pub(super) use late_renewals::{Grant, LateRenewals};
 pub(super) use node_state::NodeState;
 pub(super) use release_view::{KeyBefore, ReleaseView};
 pub(super) use round::{Round, Tally, Verdict, common_number, quorum_ttl};

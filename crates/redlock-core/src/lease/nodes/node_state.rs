@@ -145,8 +145,8 @@ impl NodeState {
         id: CommandId,
         ttl: Ttl,
     ) {
-        if let Some(oldest) = extensions.make_room(node) {
-            self.add_uncertain(oldest);
+        if let Some(removed) = extensions.make_room(node) {
+            self.add_uncertain(removed);
         }
         extensions.add(node, id, ttl, self.shortest_uncertain_ttl);
         self.vote = VoteState::Pending(id);
@@ -267,15 +267,30 @@ mod tests {
     }
 
     #[test]
-    fn oldest_of_too_many_extensions_counts_as_unknown() {
+    fn second_of_too_many_extensions_counts_as_unknown() {
         let mut node = Node::new();
         for number in 0..=MAX_PENDING as u64 {
             node.extend(number, ttl(10 + number));
         }
-        assert_eq!(node.reply(0, &Vote::Yes(None)), None);
-        for number in 1..=MAX_PENDING as u64 {
+        assert_eq!(node.reply(1, &Vote::Yes(None)), None);
+        for number in [0, 2, 3, 4] {
             assert_eq!(node.reply(number, &Vote::Yes(None)), Some(ttl(10)));
         }
+        node.extend(5, ttl(900));
+        assert_eq!(node.reply(5, &Vote::Yes(None)), Some(ttl(11)));
+    }
+
+    #[test]
+    fn overtaken_extension_is_the_first_to_count_as_unknown() {
+        let mut node = Node::new();
+        node.extend(0, ttl(10));
+        node.extend(1, ttl(10));
+        let _ = node.reply(1, &Vote::Yes(None));
+        for number in 0..MAX_PENDING as u64 {
+            node.extend(2 + number, ttl(10));
+        }
+        assert_eq!(node.reply(0, &Vote::Yes(None)), None);
+        assert_eq!(node.reply(2, &Vote::Yes(None)), Some(ttl(10)));
     }
 
     #[test]

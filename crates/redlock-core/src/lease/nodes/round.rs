@@ -82,8 +82,8 @@ impl Round {
         };
     }
 
-    /// Decides as soon as the outcome is certain. After the deadline, missing replies no longer
-    /// count.
+    /// Decides as soon as the outcome is certain. After the deadline, missing replies are not
+    /// waited for.
     pub(crate) fn verdict(&self, nodes: &[NodeState], now: Instant) -> Verdict {
         let required = quorum(nodes.len());
         let Tally { yes, pending } = Tally::of(nodes);
@@ -162,16 +162,18 @@ pub(crate) fn common_number(nodes: &[NodeState]) -> Option<(FencingToken, usize)
 }
 
 /// Returns the longest ttl that a quorum of nodes guarantees: the quorum-th largest of theirs.
-pub(crate) fn quorum_ttl(nodes: &[NodeState]) -> Option<Ttl> {
+pub(crate) fn quorum_ttl<'a>(
+    votes: impl ExactSizeIterator<Item = &'a VoteState> + Clone,
+) -> Option<Ttl> {
     let granted = || {
-        nodes.iter().filter_map(|node| match &node.vote {
+        votes.clone().filter_map(|vote| match vote {
             VoteState::Yes(ttl) => Some(*ttl),
             VoteState::Pending(_) | VoteState::Fenced(_) | VoteState::No | VoteState::Fault(_) => {
                 None
             }
         })
     };
-    let required = quorum(nodes.len());
+    let required = quorum(votes.len());
     granted()
         .filter(|ttl| granted().filter(|other| other >= ttl).count() >= required)
         .max()
@@ -310,6 +312,7 @@ mod tests {
             Some(VoteState::Yes(ttl(5))),
             None,
         ]);
-        assert_eq!(quorum_ttl(&nodes), Some(ttl(10)));
+        let votes = nodes.iter().map(|node| &node.vote);
+        assert_eq!(quorum_ttl(votes), Some(ttl(10)));
     }
 }

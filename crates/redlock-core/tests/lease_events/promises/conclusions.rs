@@ -22,6 +22,15 @@ impl Promises {
         broadcast.started.saturating_add(self.drift.validity(ttl))
     }
 
+    /// Returns the latest end among the extensions to which a quorum has said yes.
+    pub(super) fn longest_granted(&self, sent: &mut SentLog) -> Instant {
+        let is_yes = |meaning| matches!(meaning, Meaning::Yes(_));
+        let rounds = self.earlier_extensions.iter().chain([&self.extension]);
+        let granted = rounds.filter(|round| round.count(sent, is_yes) >= self.quorum());
+        let ends = granted.map(|round| self.max_valid_until(round));
+        ends.max().expect("a round with a quorum")
+    }
+
     pub(super) fn cap_hold(&self, end: Instant) -> Instant {
         let max_hold = self.settings.spec.config().max_hold();
         max_hold.map_or(end, |max_hold| {

@@ -4,7 +4,7 @@ use redlock_core::{
     Event, Instant, LeaseMachine, LeaseState, LossReason, NotAcquiredReason, Patience,
 };
 
-use super::Promises;
+use super::{Broadcast, Promises};
 use crate::lease_events::meaning::Meaning;
 use crate::lease_events::sent::SentLog;
 
@@ -29,6 +29,8 @@ impl Promises {
                     self.now
                 );
                 self.acquired_at = self.now;
+                self.extension = Broadcast::default();
+                self.earlier_extensions.clear();
                 self.begin_span();
                 let capped = self.cap_hold(longest);
                 assert!(
@@ -103,11 +105,12 @@ impl Promises {
             Event::Extended { valid_until } => {
                 assert!(self.extending, "extended without a request");
                 self.extending = false;
-                self.extended(*valid_until, sent);
+                self.check_quorum(&self.extension, sent);
+                self.extended(*valid_until, self.max_valid_until(&self.extension));
             }
             Event::Renewed { valid_until } => {
                 assert!(self.settings.renews, "renewed although renewal is off");
-                self.extended(*valid_until, sent);
+                self.extended(*valid_until, self.longest_granted(sent));
             }
             Event::ExtendFailed(_) => {
                 assert!(self.extending, "extension failed without a request");
@@ -135,12 +138,10 @@ impl Promises {
         }
     }
 
-    fn extended(&mut self, valid_until: Instant, sent: &mut SentLog) {
-        self.check_quorum(&self.extension, sent);
+    fn extended(&mut self, valid_until: Instant, granted: Instant) {
         let end = self.valid_until.expect("a lease to extend");
-        let longest = self
-            .cap_hold(self.max_valid_until(&self.extension))
-            .max(end);
+        assert!(self.now < end, "extended after its end");
+        let longest = self.cap_hold(granted).max(end);
         assert!(
             valid_until <= longest,
             "extended until {valid_until:?}, not {longest:?}"

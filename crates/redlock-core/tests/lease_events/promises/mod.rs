@@ -52,6 +52,8 @@ pub(crate) struct Promises {
     has_disagreed: bool,
     attempt: Broadcast,
     extension: Broadcast,
+    /// The earlier extensions and renewals of this lease, unless a shorter one has followed them.
+    earlier_extensions: Vec<Broadcast>,
     /// The token of every attempt, with one bit for each node that was sent a delete.
     tokens: Vec<(Token, u8)>,
     spans: Vec<Span>,
@@ -104,6 +106,7 @@ impl Promises {
             has_disagreed: false,
             attempt: Broadcast::default(),
             extension: Broadcast::default(),
+            earlier_extensions: Vec::new(),
             tokens: Vec::new(),
             spans: Vec::new(),
         }
@@ -232,6 +235,12 @@ impl Promises {
                     self.is_current(*token) && self.valid_until.is_some(),
                     "an extension without a lease"
                 );
+                if node.index() == 0 {
+                    self.earlier_extensions
+                        .push(std::mem::take(&mut self.extension));
+                    self.earlier_extensions
+                        .retain(|earlier| earlier.ttl <= Some(*ttl));
+                }
                 self.extension.add(node.index(), *id, self.now, *ttl);
             }
             Intent::CompareAndDelete { token } => {
