@@ -8,6 +8,7 @@ mod choices;
 mod clients;
 mod cluster;
 mod coverage;
+mod fleet;
 mod overload;
 mod queue;
 mod run;

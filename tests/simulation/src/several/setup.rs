@@ -31,23 +31,7 @@ pub(crate) fn simulate_with<T>(
     distance: Millis,
     scenario: impl AsyncFnOnce(&World, &[Manager<Simulated>]) -> T,
 ) -> T {
-    let chosen = || Scenario::choose(0, &mut Choices::new(0));
-    let client = |_| Client {
-        config: Config::default(),
-        connection: ConnectionKind::Stream,
-        distances: vec![distance; nodes],
-        shares_timer: true,
-        ..chosen().clients.remove(0)
-    };
-    let mut fixed = Scenario {
-        nodes,
-        clients: (0..clients).map(client).collect(),
-        restart_guard: None,
-        has_scripts: true,
-        splits_bytes: false,
-        faulty_nodes: Vec::new(),
-        ..chosen()
-    };
+    let mut fixed = calm_scenario(nodes, clients, distance);
     change(&mut fixed);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -62,6 +46,27 @@ pub(crate) fn simulate_with<T>(
         assert_eq!(world.state().report.violation, None);
         output
     })
+}
+
+/// Returns a scenario without random faults, whose clients have the default settings.
+pub(crate) fn calm_scenario(nodes: usize, clients: usize, distance: Millis) -> Scenario {
+    let chosen = || Scenario::choose(0, &mut Choices::new(0));
+    let client = |_| Client {
+        config: Config::default(),
+        connection: ConnectionKind::Stream,
+        distances: vec![distance; nodes],
+        shares_timer: true,
+        ..chosen().clients.remove(0)
+    };
+    Scenario {
+        nodes,
+        clients: (0..clients).map(client).collect(),
+        restart_guard: None,
+        has_scripts: true,
+        splits_bytes: false,
+        faulty_nodes: Vec::new(),
+        ..chosen()
+    }
 }
 
 pub(crate) fn names(count: usize) -> Vec<String> {

@@ -137,6 +137,27 @@ impl State {
         }
     }
 
+    /// Drops all further replies on the open connections of a server, and tells no client. New connections hang for `span`.
+    pub(crate) fn drop_replies(&mut self, server: usize, span: Millis) {
+        let end = self.now + span;
+        self.note(format_args!("FAULT node {server} is silent until {end}"));
+        self.servers[server].drops_connects_until = end;
+        self.disturb_node(self.node_of(server), end);
+
+        for link in self.links.iter_mut().filter(|it| it.server == server) {
+            link.is_cut = true;
+        }
+    }
+
+    /// Drops the commands too, besides what [`drop_replies`](Self::drop_replies) does.
+    pub(crate) fn drop_packets(&mut self, server: usize, span: Millis) {
+        self.drop_replies(server, span);
+
+        for link in self.links.iter_mut().filter(|it| it.server == server) {
+            link.is_silent = true;
+        }
+    }
+
     fn restart(&mut self, node: usize, at: Millis) {
         let server = &mut self.servers[node];
         server.memory.restart_with_data();

@@ -1,6 +1,7 @@
 //! Everything around the library: time, tasks, the network and the servers.
 
 mod blocking;
+pub(crate) mod capacity;
 pub(crate) mod cluster;
 pub(crate) mod digest;
 pub(crate) mod faults;

@@ -36,6 +36,12 @@ impl State {
             }
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
+
+        if let Some(capacity) = &mut self.backlog.capacity {
+            let earliest = self.now.max(self.servers[server].frozen_until);
+            capacity.charge_connection(server, earliest);
+        }
+
         let link = self.links.len();
         self.links.push(Link {
             client,

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use super::capacity::Capacity;
 use super::handle::{World, pause};
 use super::link::LinkKind;
 use super::state::State;
@@ -49,6 +50,8 @@ pub(crate) struct Backlog {
     pub(crate) are_names_gone: bool,
     /// How many commands each server executes in a second. With `None`, a command takes no time.
     pub(crate) server_rate: Option<u64>,
+    /// Set if servers pay for connections and bytes.
+    pub(crate) capacity: Option<Capacity>,
     /// By how much each command is late, however many there are.
     pub(crate) latency: Option<RangeInclusive<Millis>>,
     /// For each server, the microsecond in which it has executed all commands so far.
@@ -173,6 +176,11 @@ impl State {
             let until = self.backlog.executing_until.entry(server).or_default();
             *until = (*until).max(begin * 1_000) + commands * 1_000_000 / rate;
             at = *until / 1_000;
+        }
+
+        if let Some(capacity) = &mut self.backlog.capacity {
+            let earliest = at.max(self.servers[server].frozen_until);
+            at = capacity.charge_command(server, earliest, words);
         }
 
         at.max(self.backlog.busy_until.get(&server).copied().unwrap_or(0))

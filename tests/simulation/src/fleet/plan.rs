@@ -1,0 +1,201 @@
+//! Describes a fleet, its load, and the event that interrupts it.
+
+use std::fmt;
+
+use crate::choices::{Choices, Millis};
+use crate::coverage::listed;
+use crate::scenario::{ConnectionKind, Scenario};
+use crate::several::setup::calm_scenario;
+
+#[derive(Clone, Copy)]
+pub(super) struct Plan {
+    pub(super) managers: u64,
+    pub(super) nodes: usize,
+    pub(super) distance: Millis,
+    /// With `Multiplexed`, a connection costs as much as a TLS handshake.
+    pub(super) connection: ConnectionKind,
+    /// Servers run once in this time.
+    pub(super) period: Millis,
+    /// How many requests the servers can take in a second.
+    pub(super) capacity: u64,
+    /// The ordinary load, in percent of the capacity.
+    pub(super) load: u64,
+    /// The load during a peak, in percent of the capacity.
+    pub(super) peak: u64,
+    /// How many resources the requests share.
+    pub(super) resources: u64,
+    pub(super) call: Call,
+    pub(super) event: Event,
+    /// How long the event lasts.
+    pub(super) seconds: u64,
+}
+
+listed! {
+    /// What a request does.
+    Call {
+        TryAcquire,
+        Acquire,
+        AcquireWithin,
+        Holder,
+        Probe,
+        /// It calls `acquire`, while each manager is a standby for the lease of the first.
+        BesideStandbys,
+        /// It adds an item to a queue, for which each manager has a worker.
+        Queue,
+    }
+}
+
+listed! {
+    /// What interrupts the ordinary load.
+    Event {
+        /// The servers accept connections and bytes, and execute nothing.
+        Stall,
+        Peak,
+        /// All managers connect at once, under the ordinary load.
+        ColdStart,
+        /// The open connections die silently, and new ones work.
+        SilentCut,
+        /// Commands are executed, but no packet of a server arrives.
+        LostReplies,
+        /// No packet arrives, for longer than a lease lasts.
+        Partition,
+        /// The servers have a quarter of their capacity.
+        SlowServer,
+    }
+}
+
+impl Plan {
+    /// A stall of 3 s for 100 managers, at under half of the capacity.
+    pub(super) const STALL: Self = Self {
+        managers: 100,
+        nodes: 1,
+        distance: 1,
+        connection: ConnectionKind::Stream,
+        period: 1,
+        capacity: 700,
+        load: 43,
+        peak: 200,
+        resources: 100_000,
+        call: Call::Acquire,
+        event: Event::Stall,
+        seconds: 3,
+    };
+
+    /// Twice the capacity for 5 s.
+    pub(super) const PEAK: Self = Self {
+        event: Event::Peak,
+        seconds: 5,
+        ..Self::STALL
+    };
+
+    /// Draws a plan. Seven seeds from a multiple of seven have each call and each event, and 49 have each pair.
+    ///
+    /// The first seven have small fleets, because they are those of an ordinary run.
+    pub(super) fn choose(seed: u64, choices: &mut Choices) -> Self {
+        let round = seed as usize / Call::ALL.len();
+        let call = Call::ALL[seed as usize % Call::ALL.len()];
+        let event = Event::ALL[(seed as usize + round) % Event::ALL.len()];
+
+        let most = match round {
+            0 => 6,
+            _ => choices.one_of(&[10, 10, 30, 30, 30, 100, 100, 300, 1_000]),
+        };
+        let managers = choices.within(most / 2..=most);
+
+        // Renewals and idle waiters must leave room for the ordinary load.
+        let cycles = (managers * choices.within(3..=12)).clamp(40, 1_000);
+        let capacity = match call {
+            Call::Holder => 5 * cycles,
+            Call::BesideStandbys => cycles.max(10 * managers),
+            Call::Queue => cycles.max(3 * managers),
+            _ => cycles,
+        };
+
+        let seconds = match event {
+            Event::ColdStart | Event::SilentCut => 0,
+            Event::Stall | Event::LostReplies => choices.within(1..=10),
+            Event::Peak | Event::SlowServer => choices.within(4..=20),
+            Event::Partition => 60,
+        };
+
+        Self {
+            managers,
+            nodes: if call != Call::Queue && choices.one_in(5) {
+                3
+            } else {
+                1
+            },
+            distance: choices.one_of(&[1, 1, 5, 30]),
+            connection: if choices.one_in(4) {
+                ConnectionKind::Multiplexed
+            } else {
+                ConnectionKind::Stream
+            },
+            period: choices.one_of(&[1, 1, 1, 100]),
+            capacity,
+            load: choices.within(20..=45),
+            // A queue keeps the excess of a peak, and works it off afterwards.
+            peak: choices.within(120..=if call == Call::Queue { 150 } else { 1_000 }),
+            resources: capacity * choices.one_of(&[10, 100]),
+            call,
+            event,
+            seconds,
+        }
+    }
+
+    /// Divides the fleet and its servers alike, so that each manager has the same load and the same delays.
+    pub(super) const fn divided_by(self, divisor: u64) -> Self {
+        Self {
+            managers: self.managers.div_ceil(divisor),
+            capacity: self.capacity / divisor,
+            resources: self.resources / divisor,
+            ..self
+        }
+    }
+
+    pub(super) fn scenario(&self) -> Scenario {
+        let mut scenario = calm_scenario(self.nodes, self.managers as usize, self.distance);
+        for client in &mut scenario.clients {
+            client.connection = self.connection;
+        }
+        scenario
+    }
+
+    /// Returns how many bytes cost a server as much as a new connection. A cycle has about 220.
+    pub(super) const fn connection_cost(&self) -> u64 {
+        match self.connection {
+            ConnectionKind::Multiplexed => 800,
+            ConnectionKind::Stream | ConnectionKind::Own => 200,
+        }
+    }
+
+    pub(super) const fn ordinary_rate(&self) -> u64 {
+        self.capacity * self.load / 100
+    }
+
+    pub(super) const fn event_rate(&self) -> u64 {
+        match self.event {
+            Event::Peak => self.capacity * self.peak / 100,
+            _ => self.ordinary_rate(),
+        }
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} x {:?}, ", self.managers, self.call)?;
+        write!(f, "{} of {}/s, ", self.ordinary_rate(), self.capacity)?;
+        write!(
+            f,
+            "{:?} for {} s at {}/s ",
+            self.event,
+            self.seconds,
+            self.event_rate()
+        )?;
+        write!(
+            f,
+            "({} x {:?}, {} ms away, period {} ms)",
+            self.nodes, self.connection, self.distance, self.period
+        )
+    }
+}
