@@ -187,7 +187,11 @@ impl LeaseMachine {
     /// Replies may come in any order, late, more than once, or never. A reply that the machine does
     /// not wait for is counted and changes nothing.
     pub fn handle_reply(&mut self, now: Instant, id: CommandId, reply: Result<Reply, Fault>) {
-        self.input(now, |machine| machine.dispatch_reply(id, reply));
+        self.input(now, |machine| {
+            machine.round.is_reading = reply.is_ok();
+            machine.dispatch_reply(id, reply);
+            machine.round.is_reading = false;
+        });
     }
 
     /// Tells the machine the time. The call may come early, late, or without need.

@@ -24,6 +24,8 @@ pub(crate) struct Round {
     pub(crate) deadline: Instant,
     /// Whether the round is still to be decided.
     pub(crate) live: bool,
+    /// Set while the machine takes in a reply of a node.
+    pub(crate) is_reading: bool,
 }
 
 /// The decision of a round, by the replies so far.
@@ -64,6 +66,7 @@ impl Round {
             started: Instant::EPOCH,
             deadline: Instant::EPOCH,
             live: false,
+            is_reading: false,
         }
     }
 
@@ -79,15 +82,23 @@ impl Round {
             started,
             deadline,
             live: true,
+            is_reading: false,
         };
     }
 
-    /// Decides as soon as the outcome is certain. After the deadline, missing replies are not
-    /// waited for.
+    /// Returns whether missing replies are still waited for.
+    ///
+    /// A driver that is late reads the replies of all nodes after the deadline, one by one. So a
+    /// reply does not end the wait for the others: the timeout does, which is due already.
+    pub(crate) fn awaits_replies(&self, now: Instant) -> bool {
+        now < self.deadline || self.is_reading
+    }
+
+    /// Decides as soon as the outcome is certain, or the missing replies are not waited for.
     pub(crate) fn verdict(&self, nodes: &[NodeState], now: Instant) -> Verdict {
         let required = quorum(nodes.len());
         let Tally { yes, pending } = Tally::of(nodes);
-        let pending = if now < self.deadline { pending } else { 0 };
+        let pending = if self.awaits_replies(now) { pending } else { 0 };
         if yes < required {
             return if yes + pending < required {
                 Verdict::Failed

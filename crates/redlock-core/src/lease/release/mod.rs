@@ -196,7 +196,7 @@ impl LeaseMachine {
             return;
         }
 
-        let in_time = self.now < self.round.deadline;
+        let in_time = self.round.awaits_replies(self.now);
         let mut tally = ReleaseTally::of(&self.nodes, in_time);
         if let Some(end) = self.early_end.as_deref()
             && end.attempt == self.attempt
