@@ -122,4 +122,12 @@ pub enum Request {
     HandOver,
     /// Abandons the handle.
     Abandon,
+    /// Abandons a lease that no caller has used, without its `hold_at_least`.
+    AbandonUnused,
+    /// Sends the attempt that waits for admission.
+    Admit,
+    /// Leaves out the attempts that are due within this many ticks.
+    SkipAttempts(u8),
+    /// Ends the lease and leaves its keys, as a runtime does that stops.
+    StopHolding,
 }

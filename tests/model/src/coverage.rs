@@ -20,6 +20,8 @@ pub(crate) struct StepOutcome {
     pub(crate) answered: Option<Override>,
     /// A repair has stored a key.
     pub(crate) repaired: bool,
+    /// A reply has arrived while the machine waited for its next renewal.
+    pub(crate) replied_between_rounds: bool,
 }
 
 /// A situation that must occur on some path. Without it, a property could hold only because the model does too little.
@@ -37,6 +39,7 @@ pub enum Coverage {
     Shortened,
     NotExtended,
     Renewed,
+    RenewedLate,
     NotRenewed,
     LostExpired,
     LostRefused,
@@ -57,6 +60,7 @@ impl StepOutcome {
             Coverage::DeletedAgain => self.deleted_again,
             Coverage::Shortened => self.shortened,
             Coverage::Hinted => self.hinted,
+            Coverage::RenewedLate => self.replied_between_rounds && self.covers(Coverage::Renewed),
             Coverage::Repaired => self.repaired,
             Coverage::AcquiredBySecondStep => {
                 matches!(self.answered, Some(Override::RaiseCounter(_)))
@@ -119,6 +123,7 @@ fn matches_event(event: &Event, covered: Coverage) -> bool {
         | Coverage::Hinted
         | Coverage::AcquiredBySecondStep
         | Coverage::TakenOver
+        | Coverage::RenewedLate
         | Coverage::Repaired => false,
     }
 }

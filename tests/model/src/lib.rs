@@ -17,6 +17,8 @@ mod action;
 mod check;
 mod coverage;
 pub mod fencing;
+#[cfg(test)]
+mod inputs;
 mod next_actions;
 mod property;
 mod setup;

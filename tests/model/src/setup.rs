@@ -86,6 +86,14 @@ pub struct Plan {
     pub hands_over: bool,
     /// Whether its acquires are take-overs. They wait for a ticket.
     pub takes_over: bool,
+    /// Whether its attempts are admitted at any time, or never. Otherwise they are admitted at once.
+    pub waits_for_admission: bool,
+    /// Whether it waits in a line: it begins with a pause, may skip attempts, and gives a hinted one its full timeout.
+    pub waits_in_line: bool,
+    /// Whether its runtime may stop, which ends the lease or abandons it unused.
+    pub stops: bool,
+    /// What its wall clock shows at each acquire, in microseconds.
+    pub wall_clock: Option<u64>,
 }
 
 /// The order in which commands and replies between one client and one node arrive.
@@ -225,7 +233,13 @@ impl Setup {
         if plan.shares_counter {
             spec = spec.with_shared_counter();
         }
-        LeaseMachine::new(spec, base_token(client), 0)
+
+        let mut machine = LeaseMachine::new(spec, base_token(client), 0);
+        // As in the driver, only a take-over needs no admission.
+        if !plan.takes_over {
+            machine.require_admission();
+        }
+        machine
     }
 
     /// Returns the server behind a node.
@@ -260,6 +274,10 @@ impl Plan {
             shares_counter: false,
             hands_over: false,
             takes_over: false,
+            waits_for_admission: false,
+            waits_in_line: false,
+            stops: false,
+            wall_clock: None,
         }
     }
 

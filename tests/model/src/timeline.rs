@@ -165,6 +165,10 @@ fn describe_request(request: Request) -> String {
         Request::Extend(ttl) => format!("extend by {} ms", millis(instant(ttl))),
         Request::Release => "release".to_owned(),
         Request::HandOver => "hand over".to_owned(),
+        Request::AbandonUnused => "give up an unused lease".to_owned(),
+        Request::Admit => "send its attempt".to_owned(),
+        Request::SkipAttempts(span) => format!("skip attempts for {} ms", millis(instant(span))),
+        Request::StopHolding => "stop holding".to_owned(),
         Request::Abandon => "be left alone".to_owned(),
     }
 }

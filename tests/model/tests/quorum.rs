@@ -2,7 +2,7 @@
 //! case, in which the majorities of two clients share a single node.
 
 use redlock_model::{
-    Coverage, Grain, ONE_HOLDER, Order, Plan, Sabotage, Setup, counterexample, verify,
+    Coverage, Grain, ONE_HOLDER, Order, Plan, Sabotage, Setup, Timers, counterexample, verify,
 };
 
 fn three(horizon: u8, behind: usize, holder: Plan, coverage: &[Coverage]) -> Setup {
@@ -366,4 +366,54 @@ fn ticket_that_is_not_compared_gives_two_holders() {
         found.contains("held by: B until 4 ms, C until 4 ms"),
         "{found}"
     );
+}
+
+/// Each node replies to each renewal in time, late or never.
+#[test]
+fn late_renewals() {
+    let holder = Plan {
+        renewal: Some(1),
+        ..Plan::once()
+    };
+    let setup = Setup {
+        ttl: 5,
+        timeout: 1,
+        behind: 2,
+        coverage: vec![Coverage::RenewedLate, Coverage::LostExpired],
+        ..Setup::new(3, 4, [holder])
+    };
+    verify(&setup, 41_301);
+}
+
+/// The wall clock of one client is ahead of the counters, and the other client has none.
+#[test]
+fn proposal_from_a_wall_clock() {
+    let holder = Plan {
+        wall_clock: Some(9),
+        releases: true,
+        ..Plan::once()
+    };
+    let setup = Setup {
+        fenced: true,
+        grain: Grain::Whole,
+        coverage: vec![Coverage::Acquired, Coverage::Released],
+        ..Setup::new(3, 0, [holder, Plan::once()])
+    };
+    verify(&setup, 7_434);
+}
+
+/// A busy client reads the replies of some nodes after the deadline, and before it handles the timeout.
+#[test]
+fn late_timers() {
+    let holder = Plan {
+        releases: true,
+        ..Plan::once()
+    };
+    let setup = Setup {
+        timeout: 1,
+        timers: Timers::Late,
+        coverage: vec![Coverage::Acquired, Coverage::Released],
+        ..Setup::new(3, 2, [holder])
+    };
+    verify(&setup, 34_460);
 }

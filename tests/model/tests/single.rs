@@ -526,3 +526,120 @@ fn ticket_with_two_receivers() {
 fn ticket_beside_an_ordinary_client() {
     verify(&late_renewal_of_the_giver(Plan::once()), 90_355);
 }
+
+/// Replies to renewals come in any order, after later rounds have begun, and after the end of the lease.
+#[test]
+fn late_renewals() {
+    let holder = Plan {
+        renewal: Some(1),
+        ..Plan::once()
+    };
+    let setup = Setup {
+        ttl: 6,
+        timeout: 1,
+        order: Order::Any,
+        coverage: vec![Coverage::RenewedLate, Coverage::LostExpired],
+        ..Setup::new(1, 7, [holder])
+    };
+    verify(&setup, 3_028);
+}
+
+/// A busy client reads a reply before or after it handles the timeout, and extends the lease meanwhile.
+#[test]
+fn late_renewals_and_late_timers() {
+    let holder = Plan {
+        renewal: Some(1),
+        extensions: 1,
+        ttls: vec![3, 6],
+        ..Plan::once()
+    };
+    let setup = Setup {
+        ttl: 5,
+        timeout: 1,
+        timers: Timers::Late,
+        coverage: vec![
+            Coverage::NotRenewed,
+            Coverage::Shortened,
+            Coverage::LostExpired,
+        ],
+        ..Setup::new(1, 5, [holder])
+    };
+    verify(&setup, 14_401);
+}
+
+/// Attempts are admitted at any time, or never.
+#[test]
+fn admission() {
+    let holder = Plan {
+        attempts: 2,
+        waits_for_admission: true,
+        abandons: true,
+        ..Plan::once()
+    };
+    let setup = Setup {
+        coverage: vec![
+            Coverage::AcquiredLater,
+            Coverage::NotAcquired,
+            Coverage::Cancelled,
+            Coverage::LostExpired,
+        ],
+        ..Setup::new(1, 4, [holder, Plan::once()])
+    };
+    verify(&setup, 98_945);
+}
+
+/// An attempt may be admitted after its wait should have ended.
+#[test]
+fn admission_and_late_timers() {
+    let holder = Plan {
+        time_limit: Some(4),
+        waits_for_admission: true,
+        ..Plan::once()
+    };
+    let setup = Setup {
+        timers: Timers::Late,
+        coverage: vec![
+            Coverage::AcquiredLater,
+            Coverage::NotAcquired,
+            Coverage::LostExpired,
+        ],
+        ..Setup::new(1, 6, [holder])
+    };
+    verify(&setup, 6_998);
+}
+
+/// A client lets others go first, until a hint or its last attempt.
+#[test]
+fn admission_in_a_line() {
+    let holder = Plan {
+        time_limit: Some(5),
+        pause: 1,
+        waits_for_admission: true,
+        waits_in_line: true,
+        ..Plan::once()
+    };
+    let setup = Setup {
+        hints: 1,
+        timeout: 1,
+        coverage: vec![Coverage::AcquiredLater, Coverage::NotAcquired],
+        ..Setup::new(1, 7, [holder])
+    };
+    verify(&setup, 17_817);
+}
+
+/// The lease ends without its caller, while a renewal is in flight.
+#[test]
+fn stopped_runtime() {
+    let holder = Plan {
+        renewal: Some(1),
+        hold_at_least: Some(6),
+        stops: true,
+        releases: true,
+        ..Plan::once()
+    };
+    let setup = Setup {
+        coverage: vec![Coverage::LostClosed, Coverage::AlreadyExpired],
+        ..Setup::new(1, 3, [holder, Plan::once()])
+    };
+    verify(&setup, 35_424);
+}

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use redlock_core::{
-    CommandId, Event, Fault, Instant, LeaseMachine, LeaseState, NodeId, Output, Patience, Reply,
-    Token, Ttl,
+    CommandId, Error, Event, Fault, Instant, LeaseMachine, LeaseState, NodeId, Output, Patience,
+    Reply, Ticket, Token, Ttl,
 };
 
 use super::choices::reply;
@@ -26,6 +26,16 @@ pub(crate) struct Client {
     pub(crate) checked: usize,
     promises: Promises,
 }
+
+/// How an acquire begins.
+pub(crate) enum Start {
+    AtOnce,
+    AfterPause,
+    TakeOver(Ticket),
+}
+
+pub(crate) type ExtendMethod = fn(&mut LeaseMachine, Instant, Duration) -> Result<(), Error>;
+pub(crate) type HintMethod = fn(&mut LeaseMachine, Instant, NodeId);
 
 /// A copy of the machine that gets the same inputs but is drained only now and then. Its outputs must be the same.
 #[derive(Clone, Debug)]
@@ -56,7 +66,7 @@ impl Client {
         }
     }
 
-    pub(crate) fn acquire(&mut self, now: Instant, patience: Patience) {
+    pub(crate) fn acquire(&mut self, now: Instant, patience: Patience, start: &Start) {
         let allowed = matches!(self.machine.state(), LeaseState::Idle | LeaseState::Lost(_))
             || self.is_over(now);
         let wall_clock = self.promises.wall_clock(now).filter(|_| allowed);
@@ -64,20 +74,29 @@ impl Client {
             if let Some(micros) = wall_clock {
                 machine.set_wall_clock(now, micros);
             }
-            machine.acquire(now, patience)
+            match start {
+                Start::AtOnce => machine.acquire(now, patience).map_err(Error::from),
+                Start::AfterPause => machine
+                    .acquire_after_pause(now, patience)
+                    .map_err(Error::from),
+                Start::TakeOver(ticket) => machine.take_over(now, ticket),
+            }
         });
         assert_eq!(outcome.is_ok(), allowed, "{outcome:?}");
         if allowed {
             self.promises.acquire_requested(patience);
+            self.promises
+                .driver
+                .on_acquire(matches!(start, Start::AfterPause));
         }
         self.process(outputs);
     }
 
-    pub(crate) fn extend(&mut self, now: Instant, ttl: Duration) {
+    pub(crate) fn extend(&mut self, now: Instant, ttl: Duration, method: ExtendMethod) {
         let possible = Ttl::new(ttl).is_ok_and(|ttl| self.drift.validity(ttl) > Duration::ZERO);
         let held = self.machine.state() == LeaseState::Held && !self.is_over(now);
         let allowed = possible && held && !self.promises.extension_pending();
-        let (outcome, outputs) = self.input(now, allowed, |machine| machine.extend(now, ttl));
+        let (outcome, outputs) = self.input(now, allowed, |machine| method(machine, now, ttl));
         assert_eq!(outcome.is_ok(), allowed, "{outcome:?}");
         if allowed {
             self.promises.extension_requested();
@@ -120,14 +139,14 @@ impl Client {
         self.process(outputs);
     }
 
-    pub(crate) fn hint(&mut self, now: Instant, node: NodeId) {
+    pub(crate) fn hint(&mut self, now: Instant, node: NodeId, method: HintMethod) {
         let pausing = self.promises.pause_until().is_some();
         assert!(
             pausing || self.machine.watched().next().is_none(),
             "keys are watched outside a pause"
         );
         let over = self.is_over(now);
-        let ((), outputs) = self.input(now, pausing, |machine| machine.handle_hint(now, node));
+        let ((), outputs) = self.input(now, pausing, |machine| method(machine, now, node));
         let has_event = outputs
             .iter()
             .any(|output| matches!(output, Output::Event(_)));
@@ -148,7 +167,8 @@ impl Client {
 
     pub(crate) fn timeout(&mut self, now: Instant) {
         let ((), outputs) = self.input(now, true, |machine| machine.handle_timeout(now));
-        self.process(outputs);
+        let is_timeout = true;
+        self.process_input(outputs, is_timeout);
         let next = self.machine.next_timeout();
         assert!(
             next.is_none_or(|(at, _)| at > self.now),
@@ -194,6 +214,11 @@ impl Client {
     }
 
     fn process(&mut self, outputs: Vec<Output>) {
+        let is_timeout = false;
+        self.process_input(outputs, is_timeout);
+    }
+
+    fn process_input(&mut self, outputs: Vec<Output>, is_timeout: bool) {
         self.promises.begin_input(self.now);
         let has_failed = outputs
             .iter()
@@ -208,7 +233,8 @@ impl Client {
                     }
                     let extras = self.machine.extras(&command);
                     self.promises.check_proposal(&command, extras.proposal);
-                    self.sent.push(command, extras, delayed_release);
+                    let overridden = self.machine.override_of(&command);
+                    self.sent.push(command, extras, delayed_release, overridden);
                 }
                 Output::Event(event) => {
                     self.promises.event(&event, &mut self.sent);
@@ -220,6 +246,8 @@ impl Client {
                 Output::Wait(_) => {}
             }
         }
+        self.promises
+            .follow_unsent_attempts(&self.machine, is_timeout || has_failed);
         self.promises.end_input(&self.machine);
         let is_due = self
             .promises
@@ -243,8 +271,87 @@ impl Client {
     }
 }
 
+/// The inputs that only `redlock-driver` gives.
+impl Client {
+    pub(crate) fn require_admission(&mut self) {
+        self.set(LeaseMachine::require_admission);
+        self.promises.driver.on_admission_required();
+    }
+
+    pub(crate) fn admit(&mut self, now: Instant) {
+        let waits = self.machine.awaits_admission();
+        let (first, outputs) = self.input(now, waits, |machine| machine.admit(now));
+
+        let next = CommandId::new(self.sent.all().len() as u64);
+        assert_eq!(first, waits.then_some(next));
+        if waits {
+            assert_eq!(outputs.len(), self.machine.spec().nodes().len());
+            self.promises.admitted(self.now);
+        }
+        self.process(outputs);
+    }
+
+    pub(crate) fn skip_attempts_until(&mut self, until: Instant) {
+        self.set(|machine| machine.skip_attempts_until(until));
+        self.promises.driver.on_skip(until);
+    }
+
+    pub(crate) fn stop_holding(&mut self, now: Instant) {
+        let held = self.machine.is_held(now);
+        let ((), outputs) = self.input(now, held, |machine| machine.stop_holding(now));
+
+        let sends = outputs.iter().any(|it| matches!(it, Output::Send(_)));
+        assert!(!sends, "the holder may still rely on its keys");
+        assert!(!self.machine.is_held(now), "held after it has stopped");
+        if held {
+            self.promises.abandoned();
+        }
+        self.process(outputs);
+    }
+
+    pub(crate) fn abandon_unused(&mut self, now: Instant) {
+        let before = self.sent.all().len();
+        self.set(LeaseMachine::cancel_hold_at_least);
+        self.abandon(now);
+
+        let mut sent = self.sent.all()[before..].iter();
+        assert!(
+            sent.all(|it| it.delayed_release.is_none()),
+            "an unused lease keeps its span"
+        );
+    }
+
+    pub(crate) fn hand_over(&mut self, now: Instant) -> Option<Ticket> {
+        let held = self.machine.is_held(now);
+        let (ticket, mut outputs) = self.input(now, held, |machine| machine.hand_over(now));
+
+        assert_eq!(ticket.is_ok(), held, "{ticket:?}");
+        if held {
+            for output in outputs.drain(..) {
+                let Output::Event(event) = output else {
+                    panic!("a hand-over sends {output:?}")
+                };
+                self.promises.event(&event, &mut self.sent);
+            }
+            self.promises.handed_over();
+        }
+        self.process(outputs);
+        ticket.ok()
+    }
+
+    /// Passes an input that has no time and no output.
+    fn set(&mut self, act: impl Fn(&mut LeaseMachine)) {
+        let ((), outputs) = self.input(self.now, true, act);
+        assert_eq!(outputs, []);
+    }
+}
+
 /// Queries and checks.
 impl Client {
+    pub(crate) fn is_transferable(&self) -> bool {
+        self.machine.spec().config().hold_at_least().is_none()
+    }
+
     pub(crate) const fn machine(&self) -> &LeaseMachine {
         &self.machine
     }

@@ -1,7 +1,7 @@
 //! The commands of one client, with their replies.
 
 use super::meaning::Meaning;
-use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Reply};
+use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Override, Reply};
 
 /// All commands that were ever sent, in the order of their ids.
 #[derive(Clone, Debug, Default)]
@@ -17,6 +17,7 @@ pub(crate) struct SentCommand {
     /// The number that the command proposes to the fencing counter.
     pub(crate) extras: CommandExtras,
     pub(crate) delayed_release: Option<DelayedRelease>,
+    pub(crate) overridden: Option<Override>,
     /// The meaning of the first reply that the client got. Later ones do not count.
     pub(crate) meaning: Option<Meaning>,
     /// The reply of the node, if it has executed the command.
@@ -33,6 +34,7 @@ impl SentLog {
         command: Command,
         extras: CommandExtras,
         delayed_release: Option<DelayedRelease>,
+        overridden: Option<Override>,
     ) {
         assert_eq!(
             command.id.get(),
@@ -44,6 +46,7 @@ impl SentLog {
             command,
             extras,
             delayed_release,
+            overridden,
             meaning: None,
             reply: None,
         });

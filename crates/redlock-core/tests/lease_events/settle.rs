@@ -93,6 +93,7 @@ fn deadline(client: &Client, now: Instant) -> Instant {
         config.operation_timeout(),
         config.retry_delay(),
     );
+    let further = round * client.promises().driver.further_timeouts();
     match client.promises().acquiring() {
         // One round and a pause of up to 150 % for each attempt, and a tenth of a round for replies that explain the
         // failure.
@@ -111,7 +112,7 @@ fn deadline(client: &Client, now: Instant) -> Instant {
         Some(Patience::Until(end)) => now
             .saturating_add(round)
             .max(end)
-            .saturating_add(round / 10),
+            .saturating_add(further + round / 10),
         // An extension may have to wait for another round.
         None if client.promises().extension_pending() => now.saturating_add(2 * round),
         None => now.saturating_add(round),

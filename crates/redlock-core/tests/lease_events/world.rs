@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use redlock_core::{
-    Event, FencingToken, Instant, LeaseMachine, MemoryNode, Pttl, ReleaseOutcome, Token,
+    Event, FencingToken, Instant, LeaseMachine, MemoryNode, Pttl, ReleaseOutcome, Ticket, Token,
 };
 
 use super::choices::setup::{Drift, NodeClock, Setup};
@@ -18,6 +18,8 @@ pub(crate) struct World {
     pub(crate) nodes: Option<Vec<HonestNode>>,
     /// Whether any command or reply was lost.
     pub(crate) lossy: bool,
+    /// The ticket of the last hand-over.
+    pub(crate) ticket: Option<Ticket>,
     /// The fencing token of the last lease that had one.
     last_token: Option<FencingToken>,
 }
@@ -44,6 +46,7 @@ impl World {
             clients: setup.clients.iter().zip(1..).map(client).collect(),
             nodes,
             lossy: false,
+            ticket: None,
             last_token: None,
         }
     }

@@ -61,13 +61,19 @@ impl Scenario {
                 // Most requests and hints get their replies at once, from most nodes.
                 let asks = matches!(
                     kind,
-                    Kind::Acquire | Kind::Extend | Kind::Release | Kind::Hint
+                    Kind::Acquire
+                        | Kind::Extend
+                        | Kind::Release
+                        | Kind::Hint
+                        | Kind::HintWithFullTimeout
+                        | Kind::TakeOver
                 );
                 let sweeps = repeat_n(
                     (Kind::ReplyToOldest, most_nodes),
                     if asks && client >= 64 { 3 } else { 0 },
                 );
-                for (kind, detail) in [(kind, detail)].into_iter().chain(sweeps) {
+                let admission = (client >= 32).then_some((Kind::Admit, 0));
+                for (kind, detail) in [(kind, detail)].into_iter().chain(admission).chain(sweeps) {
                     step::run(
                         &mut world,
                         kind,
@@ -78,7 +84,9 @@ impl Scenario {
             };
             match kind {
                 Kind::LoseRequest | Kind::LoseReply if self.nodes == Nodes::BehindDelays => {}
-                Kind::ReplyToOldest | Kind::Hint => run(kind, client, detail | mask),
+                Kind::ReplyToOldest | Kind::Hint | Kind::HintWithFullTimeout => {
+                    run(kind, client, detail | mask)
+                }
                 Kind::PassMillis if detail < 240 => run(kind, client, detail % 8),
                 Kind::Release if detail >= 128 => {
                     run(kind, client, detail);
@@ -107,7 +115,7 @@ pub(crate) fn scenario(nodes: Nodes) -> impl Strategy<Value = Scenario> {
         .flat_map(|(kind, weight)| repeat_n(kind, weight))
         .collect();
     let usual = any::<u8>().prop_map(|byte| Kind::decode(&mut Bytes::new(&[byte])).unwrap());
-    let kind = prop_oneof![1 => usual, 2 => select(frequent)];
+    let kind = prop_oneof![4 => usual, 8 => select(frequent), 1 => select(&Kind::OF_DRIVER[..])];
     let steps = vec((kind, uniform(any::<u8>()), uniform(any::<u8>())), 20..200);
     (uniform(any::<u8>()), steps).prop_map(move |(setup, steps)| Scenario {
         nodes,

@@ -8,7 +8,10 @@ use crate::lease_events::choices::step::Kind;
 use crate::scenario::{Nodes, Scenario};
 
 /// The situations, and how often each must occur in 300 scenarios.
-const SITUATIONS: [(&str, u32); 11] = [
+const SITUATIONS: [(&str, u32); 14] = [
+    ("admitted", 50),
+    ("stopped", 5),
+    ("taken over", 1),
     ("acquired", 50),
     ("acquired after another client", 50),
     ("hinted", 50),
@@ -36,17 +39,28 @@ impl Tally {
     pub(crate) fn play(&mut self, scenario: &Scenario) {
         let (mut tokens, mut told, mut last_holder) = ([None; 3], [0; 3], None);
         let (mut hinted, mut late) = (Vec::new(), BTreeSet::new());
+        let mut last_kind = Kind::Acquire;
         scenario.play(|kind, world| {
+            let cause = if kind == Kind::Admit { last_kind } else { kind };
+            last_kind = kind;
+
             for (index, client) in world.clients.iter().enumerate() {
                 let (token, sent) = (client.machine().token(), client.sent.all());
-                if tokens[index].replace(token) != Some(token) && kind == Kind::Hint {
+                let is_new_attempt = tokens[index].replace(token) != Some(token);
+                self.count("admitted", is_new_attempt && kind == Kind::Admit);
+                if is_new_attempt && matches!(cause, Kind::Hint | Kind::HintWithFullTimeout) {
                     self.count("hinted", true);
                     hinted.push(token);
                 }
                 for (event, token) in &client.events[told[index]..] {
                     self.count_event(event);
+                    self.count("stopped", kind == Kind::StopHolding);
                     if matches!(event, Event::Acquired { .. }) {
                         self.count("acquired by a hint", hinted.contains(token));
+                        self.count(
+                            "taken over",
+                            sent.last().is_some_and(|it| it.overridden.is_some()),
+                        );
                         let last = last_holder.replace(index);
                         self.count(
                             "acquired after another client",

@@ -67,6 +67,15 @@ impl Client {
         {
             possible_requests.push(Request::HandOver);
         }
+        if self.machine.awaits_admission() {
+            possible_requests.push(Request::Admit);
+        }
+        if state == LeaseState::Acquiring && plan.waits_in_line {
+            possible_requests.push(Request::SkipAttempts(2));
+        }
+        if state == LeaseState::Held && plan.stops {
+            possible_requests.extend([Request::StopHolding, Request::AbandonUnused]);
+        }
         possible_requests
     }
 
@@ -76,8 +85,15 @@ impl Client {
         let at = instant(now);
         match request {
             Request::Acquire => {
+                if let Some(micros) = plan.wall_clock {
+                    self.machine.set_wall_clock(at, micros);
+                }
                 match self.ticket.as_ref().filter(|_| plan.takes_over) {
                     Some(ticket) => self.machine.take_over(at, ticket).unwrap(),
+                    None if plan.waits_in_line => self
+                        .machine
+                        .acquire_after_pause(at, plan.patience(now))
+                        .unwrap(),
                     None => self.machine.acquire(at, plan.patience(now)).unwrap(),
                 }
                 self.acquires_left -= 1;
@@ -106,6 +122,13 @@ impl Client {
                 self.promised_span_end = self.span_end.filter(|_| self.ticket.is_some());
             }
             Request::Abandon => self.machine.abandon(at),
+            Request::AbandonUnused => {
+                self.machine.cancel_hold_at_least();
+                self.machine.abandon(at);
+            }
+            Request::Admit => assert!(self.machine.admit(at).is_some()),
+            Request::SkipAttempts(span) => self.machine.skip_attempts_until(instant(now + span)),
+            Request::StopHolding => self.machine.stop_holding(at),
         }
     }
 
@@ -143,11 +166,19 @@ impl Client {
 /// between two. Hints do not make it longer.
 fn longest_acquire(setup: &Setup, client: usize) -> u8 {
     let plan = &setup.plans[client];
-    match plan.time_limit {
+    let for_attempts = match plan.time_limit {
+        // The first attempt has its full timeout, even if it is made at the end of the wait.
+        Some(span) if plan.waits_in_line => span + setup.timeout,
         Some(span) => span.max(setup.timeout),
         None => {
             let pause = (3 * plan.pause).div_ceil(2).max(1);
             plan.attempts * (setup.timeout + pause) - pause
         }
-    }
+    };
+    let for_admission = if plan.waits_for_admission {
+        setup.timeout
+    } else {
+        0
+    };
+    for_attempts + for_admission
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use redlock_core::{
     Cause, CauseKind, Command, Event, Fault, Instant, Intent, LeaseState, NodeId,
-    NotAcquiredReason, Output, ReleaseOutcome, Reply, Token, quorum,
+    NotAcquiredReason, Output, ReleaseOutcome, Reply, TimerKind, Token, quorum,
 };
 
 use crate::action::{Action, Request};
@@ -201,7 +201,13 @@ impl World {
     fn hint(&mut self, setup: &Setup, client: usize, node: usize) {
         let (now, before) = (self.instant(), Arc::clone(&self.clients[client]));
         let node = NodeId::new(u8::try_from(node).unwrap());
-        self.change(setup, client, |state| state.machine.handle_hint(now, node));
+        self.change(setup, client, |state| {
+            if setup.plans[client].waits_in_line {
+                state.machine.handle_hint_with_full_timeout(now, node);
+            } else {
+                state.machine.handle_hint(now, node);
+            }
+        });
         let after = &self.clients[client].machine;
         if *after == before.machine {
             return;
@@ -264,6 +270,8 @@ impl World {
             Some(newest) if command.intent.acquires() => newest,
             _ => command.id,
         };
+        let timer = self.clients[client].machine.next_timeout();
+        self.outcome.replied_between_rounds = matches!(timer, Some((_, TimerKind::Renewal)));
         let acquired = command.intent.acquires().then_some(command.intent.token());
         let deletes = self.change(setup, client, |state| {
             state.machine.handle_reply(now, id, reply);
@@ -296,10 +304,16 @@ impl World {
         client: usize,
         act: impl FnOnce(&mut Client),
     ) -> Vec<Token> {
+        let now = self.instant();
         let state = Arc::make_mut(&mut self.clients[client]);
+        let was_held = state.machine.is_held(now);
         let before = state.machine.valid_until();
         let is_releasing = state.is_releasing();
         act(state);
+        if state.machine.awaits_admission() && !setup.plans[client].waits_for_admission {
+            state.machine.admit(now);
+        }
+
         let mut deletes = Vec::new();
         let mut granted = false;
         loop {
@@ -318,6 +332,10 @@ impl World {
                         event,
                         Event::Acquired { .. } | Event::Extended { .. } | Event::Renewed { .. }
                     );
+                    if !was_held && matches!(event, Event::Extended { .. } | Event::Renewed { .. })
+                    {
+                        self.flaw = Some("a lease that had ended is back");
+                    }
                     if is_releasing && matches!(event, Event::Lost { .. }) {
                         self.flaw = Some("lost after it was given back");
                     }

@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use redlock_core::{Command, CommandId, Fault, Instant, NodeId, Patience, Reply, Ttl};
+use redlock_core::{
+    Command, CommandId, Fault, Instant, LeaseMachine, MemoryScript, NodeId, Patience, Reply, Ttl,
+};
 
 use super::bytes::Bytes;
 use super::reply;
 use super::setup::ms;
+use crate::lease_events::client::{ExtendMethod, HintMethod, Start};
 use crate::lease_events::world::World;
 
 /// What a step does. Its bytes choose the client, and then the details.
@@ -29,12 +32,42 @@ pub(crate) enum Kind {
     PassToTimer,
     Hint,
     JumpClock,
+    RequireAdmission,
+    Admit,
+    AcquireAfterPause,
+    SkipAttempts,
+    HintWithFullTimeout,
+    StopHolding,
+    AbandonUnused,
+    PrepareHandOver,
+    HandOver,
+    TakeOver,
 }
 
 impl Kind {
+    /// The inputs that only `redlock-driver` gives.
+    pub(crate) const OF_DRIVER: [Self; 10] = [
+        Self::RequireAdmission,
+        Self::Admit,
+        Self::AcquireAfterPause,
+        Self::SkipAttempts,
+        Self::HintWithFullTimeout,
+        Self::StopHolding,
+        Self::AbandonUnused,
+        Self::PrepareHandOver,
+        Self::HandOver,
+        Self::TakeOver,
+    ];
+
     /// Returns `None` if no byte is left. The corpus of the fuzzer depends on these numbers.
     pub(crate) fn decode(bytes: &mut Bytes<'_>) -> Option<Self> {
-        (!bytes.is_empty()).then(|| match bytes.below(32) {
+        if bytes.is_empty() {
+            return None;
+        }
+
+        let byte = bytes.byte();
+        Some(match byte % 32 {
+            24 | 25 if byte >= 96 => Self::OF_DRIVER[usize::from((byte - 96) / 32 * 2 + byte % 2)],
             0..=2 => Self::Acquire,
             3..=5 => Self::Extend,
             6..=7 => Self::Release,
@@ -60,8 +93,22 @@ impl Kind {
 pub(crate) fn run(world: &mut World, kind: Kind, bytes: &mut Bytes<'_>) {
     let client = usize::from(bytes.byte()) % world.clients.len();
     match kind {
-        Kind::Acquire => acquire(world, client, bytes),
-        Kind::Extend => extend(world, client, bytes),
+        Kind::Acquire => acquire(world, client, bytes, &Start::AtOnce),
+        Kind::AcquireAfterPause => acquire(world, client, bytes, &Start::AfterPause),
+        Kind::TakeOver => take_over(world, client),
+        Kind::RequireAdmission => world.clients[client].require_admission(),
+        Kind::Admit => world.clients[client].admit(world.now),
+        Kind::SkipAttempts => {
+            let until = world.now.saturating_add(ms(u64::from(bytes.byte())));
+            world.clients[client].skip_attempts_until(until);
+        }
+        Kind::StopHolding => world.clients[client].stop_holding(world.now),
+        Kind::AbandonUnused => world.clients[client].abandon_unused(world.now),
+        Kind::HandOver => hand_over(world, client),
+        Kind::PrepareHandOver if world.clients[client].is_transferable() => {
+            extend(world, client, bytes, LeaseMachine::prepare_hand_over)
+        }
+        Kind::Extend | Kind::PrepareHandOver => extend(world, client, bytes, LeaseMachine::extend),
         Kind::Release => world.clients[client].release(world.now),
         Kind::Abandon => world.clients[client].abandon(world.now),
         Kind::ReplyToOldest => reply_to_oldest(world, client, bytes),
@@ -75,13 +122,19 @@ pub(crate) fn run(world: &mut World, kind: Kind, bytes: &mut Bytes<'_>) {
         Kind::PassMillis => world.advance(ms(u64::from(bytes.byte()))),
         Kind::Timeout => world.clients[client].timeout(world.now),
         Kind::PassToTimer => advance_to_timer(world, client),
-        Kind::Hint => hint(world, client, bytes.byte()),
+        Kind::Hint => hint(world, client, bytes.byte(), LeaseMachine::handle_hint),
+        Kind::HintWithFullTimeout => hint(
+            world,
+            client,
+            bytes.byte(),
+            LeaseMachine::handle_hint_with_full_timeout,
+        ),
         Kind::JumpClock => jump_clock(world, client, bytes),
     }
     world.check();
 }
 
-fn acquire(world: &mut World, client: usize, bytes: &mut Bytes<'_>) {
+fn acquire(world: &mut World, client: usize, bytes: &mut Bytes<'_>, start: &Start) {
     let patience = match bytes.byte() {
         attempts @ 0..=127 => Patience::Attempts(u32::from(attempts % 8)),
         // A time limit of up to four attempts.
@@ -95,10 +148,35 @@ fn acquire(world: &mut World, client: usize, bytes: &mut Bytes<'_>) {
             )
         }
     };
-    world.clients[client].acquire(world.now, patience);
+    world.clients[client].acquire(world.now, patience, start);
 }
 
-fn extend(world: &mut World, client: usize, bytes: &mut Bytes<'_>) {
+fn hand_over(world: &mut World, client: usize) {
+    let giver = &mut world.clients[client];
+    if giver.is_transferable()
+        && let Some(ticket) = giver.hand_over(world.now)
+    {
+        world.ticket = Some(ticket);
+        // The keys stay, as if their deletes were lost.
+        world.lossy = true;
+    }
+}
+
+fn take_over(world: &mut World, client: usize) {
+    let receiver = &mut world.clients[client];
+    let spec = receiver.machine().spec();
+    // `shared_counter.rs` checks the second step.
+    let may_take_second_step = spec.fencing_key().is_some() && spec.nodes().len() > 1;
+
+    if receiver.is_transferable()
+        && !may_take_second_step
+        && let Some(ticket) = world.ticket.clone()
+    {
+        receiver.acquire(world.now, Patience::Attempts(1), &Start::TakeOver(ticket));
+    }
+}
+
+fn extend(world: &mut World, client: usize, bytes: &mut Bytes<'_>, method: ExtendMethod) {
     let ttl = match bytes.byte() {
         // The machine must refuse some of these.
         0 => Duration::ZERO,
@@ -107,7 +185,7 @@ fn extend(world: &mut World, client: usize, bytes: &mut Bytes<'_>) {
         3 => ms(1 << 40),
         byte => Duration::from_micros(2_500 * u64::from(byte)),
     };
-    world.clients[client].extend(world.now, ttl);
+    world.clients[client].extend(world.now, ttl, method);
 }
 
 /// Delivers the replies to the oldest commands to some nodes.
@@ -170,7 +248,12 @@ fn carry_out(world: &mut World, client: usize, position: usize) {
             Some(release) => {
                 node.execute_delayed_release(world.now, &sent.command, &sent.extras, release)
             }
-            None => node.execute_with_extras(world.now, key, intent, &sent.extras),
+            None => {
+                let script = sent
+                    .overridden
+                    .map_or(MemoryScript::OfIntent, MemoryScript::Override);
+                node.execute_script(world.now, key, intent, &sent.extras, &script, None)
+            }
         });
     }
 }
@@ -228,9 +311,9 @@ fn advance_to_timer(world: &mut World, client: usize) {
 }
 
 /// Passes hints for these nodes to the client. Some of the nodes may not exist.
-fn hint(world: &mut World, client: usize, nodes: u8) {
+fn hint(world: &mut World, client: usize, nodes: u8, method: HintMethod) {
     for node in (0..8).filter(|node| nodes & (1 << node) != 0) {
-        world.clients[client].hint(world.now, NodeId::new(node));
+        world.clients[client].hint(world.now, NodeId::new(node), method);
     }
 }
 

@@ -46,7 +46,9 @@ impl Promises {
                 let patience = self.acquiring.take().expect("failed without a request");
                 if let Patience::Attempts(attempts) = patience {
                     assert!(
-                        self.abandoned || self.scheduled_attempts() == attempts.max(1),
+                        self.abandoned
+                            || self.driver.may_leave_attempts()
+                            || self.scheduled_attempts() == attempts.max(1),
                         "attempts are left"
                     );
                 }

@@ -2,12 +2,14 @@
 //! may report.
 
 mod conclusions;
+mod driver;
 mod events;
 mod fencing;
 mod span;
 
 use redlock_core::{Command, CommandId, FencingToken, Instant, Intent, Patience, Token, Ttl};
 
+use self::driver::DriverInputs;
 use super::choices::setup::{Drift, Settings};
 use super::meaning::Meaning;
 use super::sent::SentLog;
@@ -57,6 +59,7 @@ pub(crate) struct Promises {
     /// The token of every attempt, with one bit for each node that was sent a delete.
     tokens: Vec<(Token, u8)>,
     spans: Vec<Span>,
+    pub(crate) driver: DriverInputs,
 }
 
 /// The `hold_at_least` of one lease.
@@ -109,6 +112,7 @@ impl Promises {
             earlier_extensions: Vec::new(),
             tokens: Vec::new(),
             spans: Vec::new(),
+            driver: DriverInputs::default(),
         }
     }
 
@@ -181,8 +185,11 @@ impl Promises {
             intent,
         } = command;
         assert!(node.index() < self.nodes() && **key == **self.settings.spec.resource());
+        // A driver that is late may admit an attempt after the end of its wait.
+        let ends_with_wait =
+            self.driver.is_admitting() && self.acquiring == Some(Patience::Until(*deadline));
         assert!(
-            *deadline > self.now,
+            *deadline > self.now || ends_with_wait,
             "{intent:?} has a deadline in the past"
         );
         let known = self
@@ -218,6 +225,7 @@ impl Promises {
                         assert!(self.repeated_in_a_row <= 2, "repeated too often");
                     } else {
                         self.repeated_in_a_row = 0;
+                        assert!(self.driver.may_begin_attempt(), "not admitted");
                         self.pause_until = None;
                         self.attempt_pause = self.hint_pause;
                         assert!(

@@ -163,6 +163,11 @@ impl Oracle {
         self.deadline.requested(handle, machine, machine_time, kind);
     }
 
+    /// Gives each further acquire of a handle this many operation timeouts more.
+    pub(crate) fn allow_further_timeouts(&mut self, handle: usize, timeouts: u32) {
+        self.deadline.allow_further_timeouts(handle, timeouts);
+    }
+
     /// Records that a lease has ended without an event, and leaves its keys.
     pub(crate) fn handed_over(&mut self, handle: usize) {
         self.one_final_event.handed_over(handle);

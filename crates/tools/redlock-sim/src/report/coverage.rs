@@ -27,6 +27,8 @@ struct HandleHistory {
     deletes_done: Vec<(usize, Token)>,
     /// The end of the lease, as the machine knows it.
     end: Option<Instant>,
+    /// A renewal has failed, and no command was sent since.
+    has_failed_renewal: bool,
     forgotten: u64,
     stale: u64,
     /// The token of the last attempt that a hint has caused.
@@ -58,6 +60,7 @@ impl CoverageCounter {
         command: &Command,
         summary: &mut Summary,
     ) {
+        self.history[handle].has_failed_renewal = false;
         if let Intent::CompareAndDelete { token } = command.intent {
             let sent = &mut self.history[handle].deletes_sent;
             if sent.contains(&(server, token)) {
@@ -184,8 +187,14 @@ impl CoverageCounter {
             Event::ExtendFailed(ExtendError::NotExtended(_)) => Coverage::NotExtended,
             Event::ExtendFailed(ExtendError::LockLost(_)) => Coverage::ExtensionLost,
             Event::ExtendFailed(ExtendError::NotHeld(_)) => Coverage::ExtensionReleased,
+            Event::Renewed { .. } if self.history[handle].has_failed_renewal => {
+                Coverage::RenewedLate
+            }
             Event::Renewed { .. } => Coverage::Renewed,
-            Event::RenewFailed { .. } => Coverage::RenewFailed,
+            Event::RenewFailed { .. } => {
+                self.history[handle].has_failed_renewal = true;
+                Coverage::RenewFailed
+            }
             Event::Lost { reason } => {
                 *holder = Some((handle, *reason == LossReason::Expired));
                 match reason {

@@ -117,6 +117,14 @@ pub enum Coverage {
     Hinted,
     /// A hint caused an attempt.
     HintedAttempt,
+    /// An attempt had to wait for its admission.
+    AdmissionDelayed,
+    /// An acquire was told to begin with a pause, and to skip attempts.
+    LetOthersGoFirst,
+    /// A lease ended because its runtime had stopped.
+    StoppedHolding,
+    /// A renewal succeeded after it had been reported as failed.
+    RenewedLate,
     /// An attempt that a hint had caused acquired the lease.
     AcquiredByHint,
     /// A hint got lost.
@@ -137,7 +145,7 @@ pub enum Coverage {
 
 impl Coverage {
     /// All situations.
-    pub const ALL: [Self; 64] = [
+    pub const ALL: [Self; 68] = [
         Self::Acquired,
         Self::AcquiredBoth,
         Self::AcquiredLater,
@@ -194,6 +202,10 @@ impl Coverage {
         Self::KeptBack,
         Self::Hinted,
         Self::HintedAttempt,
+        Self::AdmissionDelayed,
+        Self::LetOthersGoFirst,
+        Self::StoppedHolding,
+        Self::RenewedLate,
         Self::AcquiredByHint,
         Self::HintLost,
         Self::HintRepeated,

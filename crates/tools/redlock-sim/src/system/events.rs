@@ -23,6 +23,8 @@ pub(crate) enum SimEvent {
     TimerFires(usize),
     /// The user of a handle acts.
     UserActs(usize),
+    /// The attempt of a handle is admitted, if one waits.
+    Admitted(usize),
     /// The next fault starts.
     FaultStarts,
     /// The healing phase starts: there are no more faults.

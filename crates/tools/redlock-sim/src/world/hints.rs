@@ -187,7 +187,11 @@ impl World {
         let machine_time = self.before_input(handle);
         let machine = &mut self.participants.handles[handle].machine;
         let before = machine.token();
-        machine.handle_hint(machine_time, node);
+        if self.driver.is_some() {
+            machine.handle_hint_with_full_timeout(machine_time, node);
+        } else {
+            machine.handle_hint(machine_time, node);
+        }
         self.drained[handle].hints += 1;
         let token = machine.token();
         if token != before {

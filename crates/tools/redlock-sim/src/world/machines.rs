@@ -92,6 +92,9 @@ impl World {
         }
         self.participants.handles[handle].next_timeout = drained.wait;
         self.set_timer(handle);
+        if self.participants.handles[handle].machine.awaits_admission() {
+            self.plan_admission(handle);
+        }
         if pausing {
             self.watch_keys(handle);
         }

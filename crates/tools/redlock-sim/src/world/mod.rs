@@ -1,5 +1,6 @@
 //! The engine: runs a scenario by handling its events in order of time.
 
+mod driver;
 mod faults;
 mod hints;
 mod machines;
@@ -75,6 +76,7 @@ impl World {
                 SimEvent::KeyExpires(hint) => self.expire_key(hint),
                 SimEvent::TimerFires(handle) => self.fire_timer(handle)?,
                 SimEvent::UserActs(handle) => self.act(handle)?,
+                SimEvent::Admitted(handle) => self.admit(handle)?,
                 SimEvent::FaultStarts => self.inject()?,
                 SimEvent::FaultEnds(end) => self.recover(end)?,
                 SimEvent::HealingStarts => self.start_healing()?,

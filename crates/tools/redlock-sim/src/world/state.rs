@@ -30,6 +30,8 @@ pub(crate) struct World {
     pub(super) events: EventQueue,
     pub(super) network: Network,
     pub(super) hints: HintDelivery,
+    /// The random choices of the driver, if the machines get the inputs that only `redlock-driver` gives.
+    pub(super) driver: Option<Choices>,
     pub(super) oracle: Oracle,
     pub(super) coverage: CoverageCounter,
     /// The inputs to each machine whose outputs were not taken yet.
@@ -71,6 +73,8 @@ impl World {
             options.draw_sets(&mut forked.fork().fork().fork());
             options.draw_spans(&mut forked.fork().fork().fork().fork());
         }
+        let mut driver = forked.fork().fork().fork().fork().fork();
+        let has_driver = mode == Mode::Sound && driver.chance(500);
         let hints = HintOptions::draw(&mut forked, options.ttl);
         trace.header(|| describe::options(&options, &hints));
         let offset = choices.below(100_000);
@@ -82,6 +86,7 @@ impl World {
                 options.servers.len(),
             ),
             hints: HintDelivery::new(hints, forked),
+            driver: has_driver.then_some(driver),
             oracle: Oracle::new(&options, mode),
             participants,
             options,

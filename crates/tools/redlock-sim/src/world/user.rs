@@ -62,6 +62,7 @@ impl World {
         }
         match self.participants.handles[handle].machine.state() {
             LeaseState::Idle => self.acquire(handle),
+            LeaseState::Held if self.driver_chance(30) => self.stop_holding(handle),
             LeaseState::Held if self.uses_ticket(handle) => self.hand_over(handle),
             LeaseState::Acquiring | LeaseState::Releasing if self.choices.chance(abandon) => {
                 self.abandon(handle)
@@ -118,6 +119,9 @@ impl World {
         let machine_time = self.before_request(handle, |machine_time| {
             describe::acquire(patience, machine_time)
         });
+        if self.driver.is_some() {
+            return self.acquire_as_driver(handle, machine_time, patience);
+        }
         let accepted = self
             .with_wall_clock(handle, machine_time)
             .acquire(machine_time, patience)
@@ -125,7 +129,11 @@ impl World {
         self.after_request(handle, RequestKind::Acquire(patience), accepted, false)
     }
 
-    fn with_wall_clock(&mut self, handle: usize, machine_time: Instant) -> &mut LeaseMachine {
+    pub(super) fn with_wall_clock(
+        &mut self,
+        handle: usize,
+        machine_time: Instant,
+    ) -> &mut LeaseMachine {
         let wall_clock = self.participants.wall_clock(handle);
         let machine = &mut self.participants.handles[handle].machine;
         if let Some(micros) = wall_clock {
@@ -152,10 +160,8 @@ impl World {
 
     fn take_over(&mut self, handle: usize, ticket: &Ticket) -> Step {
         let machine_time = self.before_request(handle, |_| "asks to take over".to_owned());
-        let accepted = self
-            .with_wall_clock(handle, machine_time)
-            .take_over(machine_time, ticket)
-            .is_ok();
+        let machine = self.with_wall_clock(handle, machine_time);
+        let accepted = machine.take_over(machine_time, ticket).is_ok();
         self.after_request(
             handle,
             RequestKind::Acquire(Patience::Attempts(1)),
@@ -205,6 +211,12 @@ impl World {
 
     fn abandon(&mut self, handle: usize) -> Step {
         let machine_time = self.before_request(handle, |_| "gives up".to_owned());
+        let is_unused = self.driver_chance(300);
+        if is_unused {
+            self.participants.handles[handle]
+                .machine
+                .cancel_hold_at_least();
+        }
         self.participants.handles[handle]
             .machine
             .abandon(machine_time);
@@ -246,7 +258,11 @@ impl World {
         self.after_request(handle, RequestKind::Extend, false, false)
     }
 
-    fn before_request(&mut self, handle: usize, line: impl FnOnce(Instant) -> String) -> Instant {
+    pub(super) fn before_request(
+        &mut self,
+        handle: usize,
+        line: impl FnOnce(Instant) -> String,
+    ) -> Instant {
         let machine_time = self.before_input(handle);
         self.trace.record(self.participants.now, || {
             format!("{} {}", self.participants.name(handle), line(machine_time))
@@ -254,7 +270,7 @@ impl World {
         machine_time
     }
 
-    fn after_request(
+    pub(super) fn after_request(
         &mut self,
         handle: usize,
         kind: RequestKind,

@@ -24,6 +24,8 @@ struct HandleDeadlines {
     open: [Option<Instant>; RequestKind::COUNT],
     /// An extension was requested, but no command was sent for it yet.
     extension_waits: bool,
+    /// How many operation timeouts an acquire may take beyond its attempts or its time limit.
+    further_timeouts: u32,
     /// The time of the last input.
     last_input: Instant,
     /// The next timeout that the machine asked for.
@@ -33,6 +35,10 @@ struct HandleDeadlines {
 impl Deadline {
     pub(crate) fn reset(&mut self, handle: usize) {
         self.records.reset(handle);
+    }
+
+    pub(crate) fn allow_further_timeouts(&mut self, handle: usize, timeouts: u32) {
+        self.records[handle].further_timeouts = timeouts;
     }
 
     pub(crate) fn before_input(&mut self, handle: usize, machine_time: Instant) {
@@ -56,12 +62,15 @@ impl Deadline {
         let config = machine.spec().config();
         let timeout = config.operation_timeout();
         let soonest = machine_time.saturating_add(timeout);
+        let further = timeout * self.records[handle].further_timeouts;
         let deadline = match kind {
             RequestKind::Acquire(Patience::Attempts(attempts)) => {
                 let pause = (config.retry_delay() * 3 / 2).max(Duration::from_millis(1));
-                machine_time.saturating_add(timeout + (timeout + pause) * (attempts.max(1) - 1))
+                // Each attempt may wait for its admission for a millisecond, even if the further time is used up.
+                let retry = pause + further.min(Duration::from_millis(1)) + timeout;
+                soonest.saturating_add(further + retry * (attempts.max(1) - 1))
             }
-            RequestKind::Acquire(Patience::Until(end)) => soonest.max(end),
+            RequestKind::Acquire(Patience::Until(end)) => soonest.max(end).saturating_add(further),
             RequestKind::Extend => soonest.saturating_add(timeout),
             RequestKind::Release => soonest,
         };

@@ -1,0 +1,125 @@
+//! Follows the attempts that the driver delays or leaves out. No event reports these.
+
+use redlock_core::{Instant, LeaseMachine, TimerKind};
+
+use super::Promises;
+
+/// What the driver has told the machine about its attempts.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DriverInputs {
+    requires_admission: bool,
+    admission: Admission,
+    began_with_pause: bool,
+    skip_until: Instant,
+    /// The current acquire may have used up an attempt without sending it.
+    has_skipped: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+enum Admission {
+    #[default]
+    NotAwaited,
+    Awaited {
+        since: Instant,
+        /// The end of the pause that a hint has interrupted.
+        hint_pause: Option<Instant>,
+    },
+    /// The current input admits an attempt.
+    Granted,
+}
+
+impl DriverInputs {
+    pub(crate) const fn on_admission_required(&mut self) {
+        self.requires_admission = true;
+    }
+
+    pub(crate) fn on_acquire(&mut self, began_with_pause: bool) {
+        *self = Self {
+            requires_admission: self.requires_admission,
+            began_with_pause,
+            has_skipped: began_with_pause,
+            ..Self::default()
+        };
+    }
+
+    pub(crate) const fn on_skip(&mut self, until: Instant) {
+        self.skip_until = until;
+    }
+
+    /// Returns how many operation timeouts an acquire may take beyond its attempts or its time limit.
+    pub(crate) fn further_timeouts(&self) -> u32 {
+        u32::from(self.requires_admission) + u32::from(self.began_with_pause)
+    }
+
+    pub(super) fn is_admitting(&self) -> bool {
+        self.admission == Admission::Granted
+    }
+
+    pub(super) fn may_begin_attempt(&self) -> bool {
+        !self.requires_admission || self.is_admitting()
+    }
+
+    pub(super) const fn may_leave_attempts(&self) -> bool {
+        self.has_skipped || matches!(self.admission, Admission::Awaited { .. })
+    }
+}
+
+impl Promises {
+    /// Records an admission. A hinted attempt that has had to wait counts as a scheduled one.
+    pub(crate) fn admitted(&mut self, now: Instant) {
+        match self.driver.admission {
+            Admission::Awaited { since, hint_pause } if since == now => {
+                self.hint_pause = hint_pause
+            }
+            _ => self.driver.has_skipped = true,
+        }
+        self.driver.admission = Admission::Granted;
+    }
+
+    /// Records that the lease has ended, and that its keys need no delete.
+    pub(crate) fn handed_over(&mut self) {
+        self.valid_until = None;
+        self.tokens.last_mut().expect("an attempt").1 = (1 << self.nodes()) - 1;
+    }
+
+    /// Notes after an input whether an attempt waits for admission, or a pause has taken its place.
+    ///
+    /// `has_handled_pause` tells that the input was one that ends a pause whose time is over.
+    pub(crate) fn follow_unsent_attempts(
+        &mut self,
+        machine: &LeaseMachine,
+        has_handled_pause: bool,
+    ) {
+        if machine.awaits_admission() {
+            assert!(self.driver.requires_admission, "waits without a reason");
+            if self.driver.admission == Admission::NotAwaited {
+                self.driver.admission = Admission::Awaited {
+                    since: self.now,
+                    hint_pause: self.hint_pause,
+                };
+            }
+            self.pause_until = None;
+            return;
+        }
+        self.driver.admission = Admission::NotAwaited;
+
+        let may_skip = match self.pause_until {
+            Some(end) => end <= self.now && self.now < self.driver.skip_until && has_handled_pause,
+            None => self.driver.began_with_pause && self.acquiring.is_some() && self.attempts == 0,
+        };
+        if may_skip {
+            self.driver.has_skipped = true;
+            self.pause_until = Some(end_of_pause(machine.clone()));
+        }
+    }
+}
+
+fn end_of_pause(mut machine: LeaseMachine) -> Instant {
+    loop {
+        match machine.next_timeout() {
+            Some((at, TimerKind::Retry)) => return at,
+            Some((at, TimerKind::Forget)) => machine.handle_timeout(at),
+            other => panic!("no pause, but {other:?}"),
+        }
+    }
+}
