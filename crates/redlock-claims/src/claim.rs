@@ -118,8 +118,11 @@ impl<R: Runtime> Claim<R> {
     ///
     /// # Errors
     /// [`LockLost`] if the claim was lost before the work had ended, or at the same moment.
-    pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, LockLost> {
-        self.lease.run(work).await
+    pub fn run<T>(
+        &self,
+        work: impl Future<Output = T>,
+    ) -> impl Future<Output = Result<T, LockLost>> {
+        self.lease.run(work)
     }
 
     /// Sets the ttl of the claim, starting now, and that of later automatic renewals.

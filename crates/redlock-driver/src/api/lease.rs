@@ -168,9 +168,20 @@ impl<R: Runtime> Lease<R> {
     /// # Errors
     /// [`LockLost`] if the lease was lost before the work had ended, or at the same moment. The end
     /// of such work may have overlapped with another holder.
-    pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, LockLost> {
+    pub fn run<T>(
+        &self,
+        work: impl Future<Output = T>,
+    ) -> impl Future<Output = Result<T, LockLost>> {
+        // An `async fn` would hold the work twice: as its argument, and where it is pinned.
+        let mut work = Box::pin(work);
+        async move { self.run_pinned(work.as_mut()).await }
+    }
+
+    async fn run_pinned<T>(
+        &self,
+        mut work: Pin<&mut impl Future<Output = T>>,
+    ) -> Result<T, LockLost> {
         let mut lost = self.lost();
-        let mut work = pin!(work);
 
         let call = poll_fn(|cx| {
             if let Poll::Ready(reason) = Pin::new(&mut lost).poll(cx) {
@@ -276,7 +287,11 @@ impl<R: Runtime> Lease<R> {
         self,
         work: impl AsyncFnOnce(&Self) -> T,
     ) -> Result<T, RunError<T>> {
-        let done = self.run(work(&self)).await.map_err(Error::from)?;
+        let done = {
+            let work = pin!(work(&self));
+            self.run_pinned(work).await.map_err(Error::from)?
+        };
+
         match self.release().await {
             Err(Error::LockLost(lost)) => Err(RunError::LostMeanwhile { lost, done }),
             // The work was done under the lease. A failed release was logged by the lease.

@@ -10,3 +10,4 @@ mod exclusion;
 mod features;
 mod guide;
 mod readmes;
+mod sizes;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::future::{Future, poll_fn};
 use std::ops::Index;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -92,10 +92,19 @@ impl<R: Runtime> Leases<R> {
     /// at the same moment.
     ///
     /// [`Error::LockLost`]: redlock_core::Error::LockLost
-    pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, PartError> {
+    pub fn run<T>(
+        &self,
+        work: impl Future<Output = T>,
+    ) -> impl Future<Output = Result<T, PartError>> {
+        // An `async fn` would hold the work twice: as its argument, and where it is pinned.
+        let mut work = Box::pin(work);
+        async move { self.run_pinned(work.as_mut()).await }
+    }
+
+    async fn run_pinned<T>(&self, work: Pin<&mut impl Future<Output = T>>) -> Result<T, PartError> {
         let call = pin!(async {
             // The loss is polled first: work that ends together with a lease was not done in time.
-            match select(pin!(self.lost()), pin!(work)).await {
+            match select(pin!(self.lost()), work).await {
                 Either::Left((lost, _)) => Err(lost),
                 // The work may have blocked for longer than the leases were valid.
                 Either::Right((done, _)) => self.check().map(|()| done),
@@ -143,7 +152,11 @@ impl<R: Runtime> Leases<R> {
         self,
         work: impl AsyncFnOnce(&Self) -> T,
     ) -> Result<T, LocksRunError<T>> {
-        let done = self.run(work(&self)).await?;
+        let done = {
+            let work = pin!(work(&self));
+            self.run_pinned(work).await?
+        };
+
         parts::run_result(done, self.release().await)
     }
 
