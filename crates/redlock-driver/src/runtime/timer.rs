@@ -185,17 +185,7 @@ impl<R: Runtime> TimerDriver<R> {
         let now = self.runtime.now();
         let mut state = lock(&self.state);
 
-        // On a busy runtime this task gets few turns. With a few targets in each, renewals would
-        // wait behind an ever longer backlog of calls that are to be refused.
-        let earliest = state.deadlines.earliest();
-        let is_behind = earliest.is_some_and(|it| now.saturating_since(it) > MAX_LAG);
-        let limit = if is_behind {
-            MAX_EXPIRED_WHEN_BEHIND
-        } else {
-            MAX_EXPIRED_AT_ONCE
-        };
-
-        while due.expired.len() < limit
+        while due.expired.len() < MAX_EXPIRED_AT_ONCE
             && let Some(target) = state.deadlines.pop_expired(now)
         {
             due.expired.push(target);
@@ -204,6 +194,7 @@ impl<R: Runtime> TimerDriver<R> {
 
         let next_deadline = state.deadlines.earliest();
         let has_backlog = next_deadline.is_some_and(|next| next <= now);
+        let is_behind = next_deadline.is_some_and(|next| now.saturating_since(next) > MAX_LAG);
         state.has_work = has_backlog;
 
         let mut until = now.saturating_add(MAX_SLEEP);
@@ -216,7 +207,11 @@ impl<R: Runtime> TimerDriver<R> {
         // soon.
         let awaits_next_lease = armed.is_some() && !state.ends_when_empty;
         state.has_task = !state.deadlines.is_empty() || awaits_next_lease;
-        state.has_task.then_some(NextSleep { until, has_backlog })
+        state.has_task.then_some(NextSleep {
+            until,
+            has_backlog,
+            is_behind,
+        })
     }
 
     /// Waits until a lease has woken the task.
@@ -242,6 +237,35 @@ struct NextSleep {
     until: Instant,
     /// More deadlines have passed than the task handles at once.
     has_backlog: bool,
+    /// One of them has passed for longer than [`MAX_LAG`].
+    is_behind: bool,
+}
+
+/// How long a task that is behind goes on without yielding: as long as the other tasks have just
+/// run.
+///
+/// On a busy runtime the task gets few turns. With a few targets in each, renewals would wait behind
+/// an ever longer backlog of calls that are to be refused. After a pause of the process, long turns
+/// would send renewals faster than their replies are read.
+#[derive(Default)]
+struct TurnBudget {
+    ends_at: Instant,
+    targets_left: usize,
+}
+
+impl TurnBudget {
+    fn after_yield(yielded_at: Instant, now: Instant) -> Self {
+        Self {
+            ends_at: now.saturating_add(now.saturating_since(yielded_at)),
+            targets_left: MAX_EXPIRED_WHEN_BEHIND,
+        }
+    }
+
+    /// Counts the targets that were just called. Returns whether more may follow in this turn.
+    fn try_continue(&mut self, now: Instant) -> bool {
+        self.targets_left = self.targets_left.saturating_sub(MAX_EXPIRED_AT_ONCE);
+        self.targets_left > 0 && now < self.ends_at
+    }
 }
 
 fn wake(mut state: MutexGuard<'_, TimerState>) {
@@ -264,10 +288,15 @@ async fn drive<R: Runtime>(mut guard: DriverGuard<R>) {
     // The sleep that is under way, and its end.
     let mut sleep = pin!(None);
     let mut armed = None;
+    let mut budget = TurnBudget::default();
 
     while let Some(next) = driver.take_due(armed, &mut due) {
         due.expired.drain(..).for_each(TimerTarget::on_deadline);
         due.calls.drain(..).for_each(TimerTarget::on_runtime);
+
+        if next.is_behind && budget.try_continue(driver.runtime.now()) {
+            continue;
+        }
 
         if driver.events.has_events() {
             driver.events.flush().await;
@@ -282,7 +311,9 @@ async fn drive<R: Runtime>(mut guard: DriverGuard<R>) {
         }
 
         if next.has_backlog {
+            let yielded_at = driver.runtime.now();
             timeout::yield_now().await;
+            budget = TurnBudget::after_yield(yielded_at, driver.runtime.now());
         }
 
         // Waits for new work, or for the end of the sleep.
@@ -334,8 +365,75 @@ const MAX_SLEEP: Duration = Duration::from_secs(1);
 /// How many targets are called before other tasks of the runtime get to run.
 const MAX_EXPIRED_AT_ONCE: usize = 32;
 
-/// The same if a deadline has passed for longer than [`MAX_LAG`]. That is more than a window
-/// admits, and a node has room for as many renewals.
+/// How many targets a [`TurnBudget`] allows at most. That is more than a window admits, and a node
+/// has room for as many renewals.
 const MAX_EXPIRED_WHEN_BEHIND: usize = 8_192;
 
 const MAX_LAG: Duration = Duration::from_millis(50);
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::sync::OnceLock;
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use super::*;
+
+    /// A clock in microseconds, which only the test and its targets advance.
+    #[derive(Clone, Default)]
+    struct ManualClock(Arc<AtomicU64>);
+
+    impl Runtime for ManualClock {
+        fn now(&self) -> Instant {
+            Instant::from_epoch(Duration::from_micros(self.0.load(Ordering::Relaxed)))
+        }
+
+        fn sleep_until(&self, _: Instant) -> impl Future<Output = ()> + Send + 'static {
+            pending()
+        }
+
+        fn spawn(&self, _: impl Future<Output = ()> + Send + 'static) -> Result<(), NotRunning> {
+            Err(NotRunning)
+        }
+    }
+
+    /// Takes one microsecond at its deadline.
+    struct Target(ManualClock, OnceLock<TimerKey>);
+
+    impl TimerTarget for Target {
+        fn on_registered(&self, key: TimerKey) {
+            self.1.get_or_init(|| key);
+        }
+
+        fn on_deadline(self: Arc<Self>) {
+            self.0.0.fetch_add(1, Ordering::Relaxed);
+        }
+
+        fn on_runtime(self: Arc<Self>) {}
+        fn abandon(self: Arc<Self>) {}
+        fn on_runtime_stopped(self: Arc<Self>) {}
+        fn on_closed(self: Arc<Self>) {}
+    }
+
+    #[test]
+    fn task_that_is_behind_runs_as_long_as_the_other_tasks() {
+        let clock = ManualClock::default();
+        let driver = Arc::new(TimerDriver::new(clock.clone(), Arc::default()));
+        for _ in 0..10_000 {
+            let target = Arc::new(Target(clock.clone(), OnceLock::new()));
+            driver.register(Arc::clone(&target) as _);
+            driver.set(*target.1.get().unwrap(), Instant::EPOCH);
+        }
+
+        let mut task = pin!(drive(DriverGuard(Some(driver))));
+        let called_after = |micros| {
+            let began = clock.0.fetch_add(micros, Ordering::Relaxed) + micros;
+            let _ = task.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            clock.0.load(Ordering::Relaxed) - began
+        };
+
+        // The process was paused. Then its other tasks take ever longer, and at last no time.
+        let called = [10_000_000, 1, 640, 2_000_000, 0].map(called_after);
+        assert_eq!(called, [32, 32, 640, 8_192, 32]);
+    }
+}
