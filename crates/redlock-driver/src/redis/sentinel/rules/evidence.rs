@@ -341,8 +341,8 @@ impl<S> Evidence<S> {
 
         // A missing replica takes seconds to come. Meanwhile callers pile up, and at the usual
         // interval their queries would overload the sentinels.
-        let awaited = self.entries().filter(|entry| entry.sink.is_some());
-        let Some(deadline) = awaited.map(|entry| entry.request.deadline).min() else {
+        let awaited = self.deferred.iter().filter(|it| it.entry().sink.is_some());
+        let Some(deadline) = awaited.map(|it| it.deadline(now)).min() else {
             return UNCONFIRMED_INTERVAL;
         };
 
@@ -391,7 +391,7 @@ impl<S> Evidence<S> {
         current: Option<u64>,
     ) -> Vec<ExpiredReply<S>> {
         let expired = take_if(&mut self.deferred, |deferred| {
-            let is_deadline_near = deferred.deadline() <= now.saturating_add(EXPIRY_MARGIN);
+            let is_deadline_near = deferred.deadline(now) <= now.saturating_add(EXPIRY_MARGIN);
 
             // Without the permission to ask replicas, a reply waits for the reports alone.
             let needs_replicas = self.coverage.may_ask_replicas(view, deferred.generation());

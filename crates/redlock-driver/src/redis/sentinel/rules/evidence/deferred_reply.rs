@@ -99,13 +99,20 @@ impl<S> DeferredReply<S> {
         }
     }
 
-    /// Returns until when the reply may be deferred.
-    pub(super) const fn deadline(&self) -> Instant {
-        if self.entry().sink.is_some() {
-            self.entry().request.deadline
-        } else {
+    /// Returns until when the reply may be deferred, as of `now`.
+    pub(super) fn deadline(&self, now: Instant) -> Instant {
+        if self.entry().sink.is_none() {
             // A repeated release has no caller, and its own deadline may have passed long ago.
-            self.read_at().saturating_add(MAX_WAIT)
+            return self.read_at().saturating_add(MAX_WAIT);
+        }
+
+        // If the server or this process is late, a renewal has timed out already. A fault would
+        // explain nothing then, whereas the reply still prolongs the lease.
+        let request = &self.entry().request;
+        let is_late_extension = request.role == Role::Extend && now >= request.deadline;
+        match request.ttl {
+            Some(ttl) if is_late_extension => request.deadline.saturating_add(ttl.as_duration()),
+            Some(_) | None => request.deadline,
         }
     }
 

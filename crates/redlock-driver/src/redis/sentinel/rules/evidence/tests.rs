@@ -709,3 +709,25 @@ fn wait_is_long_enough_for_a_distant_replica_and_ends_before_its_call() {
         );
     }
 }
+
+#[test]
+fn late_renewal_waits_for_evidence_for_its_ttl() {
+    let renewal = Request {
+        ttl: redlock_core::Ttl::from_millis(30_000),
+        ..extend(1, 500)
+    };
+    for (request, now, is_kept) in [
+        (renewal.clone(), 480, false),
+        (renewal.clone(), 2_000, true),
+        (renewal, 30_500, false),
+        (grant(), 2_000, false),
+    ] {
+        let mut evidence = deferring(request);
+        evidence.on_confirmation(NOW, &partial(50), BATCH, confirmed_by("a:1"));
+        assert!(!counts(&mut evidence, &partial(50)));
+
+        evidence.review(at(now), &partial(50), Some(2)).unwrap();
+        assert!(!counts(&mut evidence, &partial(50)));
+        assert_eq!(counts(&mut evidence, &complete(100)), is_kept, "{now}");
+    }
+}
