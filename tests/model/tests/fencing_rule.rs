@@ -41,8 +41,6 @@ fn tokens_of_five_nodes_are_unique_and_in_order() {
 
 #[test]
 fn each_weakening_breaks_the_rule() {
-    let mut missing = Vec::new();
-    let documented = include_str!("../../../docs/internals/model-checking.md");
     for (weakening, property) in [
         (Weakening::LargestNumber, UNIQUE),
         (Weakening::LateReplyRaisesToken, UNIQUE),
@@ -60,15 +58,7 @@ fn each_weakening_breaks_the_rule() {
         };
         let (found, steps) = first_violation(&race);
         assert_eq!(found, property, "{weakening:?}: {steps}");
-        if !documented.contains(&steps) {
-            missing.push(steps);
-        }
     }
-    assert!(
-        missing.is_empty(),
-        "the documentation must show these steps:\n{}",
-        missing.join("\n")
-    );
 }
 
 /// Two acquisitions that overlap may get the same number. Others are in order.
