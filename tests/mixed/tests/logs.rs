@@ -44,6 +44,7 @@ fn logger_and_subscriber_get_the_same_events() {
     };
     for warning in [
         "renewal failed",
+        "this process was too late",
         r#"lost resource="a""#,
         "already expired at release",
         r#"lost resource="jobs" item="first\\n""#,
@@ -51,6 +52,7 @@ fn logger_and_subscriber_get_the_same_events() {
         let (_, line) = find(warning);
         assert!(line.contains("WARN request: "), "{line}");
     }
+    assert_eq!(of_logger.matches("this process was too late").count(), 1);
     assert!(find("dropping: logs: close").0 < find("the clean-up hangs").0);
 }
 
@@ -84,6 +86,16 @@ fn play() -> String {
         }
         server.refuse(false);
         server.remove("a");
+        lease.lost().await;
+        lease.release().await.unwrap_err();
+
+        let lease = manager
+            .lock("late")
+            .acquire()
+            .instrument(info_span!("request"))
+            .await
+            .unwrap();
+        tokio::time::advance(Duration::from_secs(30)).await;
         lease.lost().await;
         lease.release().await.unwrap_err();
 

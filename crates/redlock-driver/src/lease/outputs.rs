@@ -13,8 +13,8 @@ use redlock_core::{
 };
 
 use super::inner::LeaseInner;
-use super::observe::log;
 use super::observe::overload::is_overload;
+use super::observe::{lag, log};
 use super::parts::commands::LeaseCommand;
 use super::parts::completions::Operation;
 use super::state::LockedLease;
@@ -200,11 +200,15 @@ impl<R: Runtime> LeaseInner<R> {
             return state;
         }
         let scope = state.log_scope().cloned();
+        let lag = lag::before_loss(state.machine(), event);
         drop(state);
 
         // This wakes the callers whose time is over, and that share the result of this acquire.
         drop(effects.last_attempt);
         context.log(self.spec(), event, effects.time, scope.as_deref());
+        if let Some(lag) = lag {
+            lag::log(self.spec(), lag, scope.as_deref());
+        }
         drop(scope);
         self.timer().wake_for_events();
         if let Some(notification) = effects.notification {

@@ -2,6 +2,7 @@
 //! log. It decides nothing.
 
 pub(crate) mod histogram;
+pub(crate) mod lag;
 pub(crate) mod log;
 pub(super) mod overload;
 pub(crate) mod refusals;
