@@ -3,6 +3,7 @@
 mod crashes;
 mod differential;
 mod expiry;
+mod imports;
 
 use std::time::Duration;
 

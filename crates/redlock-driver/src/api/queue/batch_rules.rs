@@ -12,7 +12,6 @@ use redlock_core::{Cause, CauseKind, Fault, Instant, Reply};
 
 use super::in_flight_rules::{Flight, Window};
 use super::script::{ScriptCall, error_as_fault};
-use crate::lease::QueueScript;
 use crate::request::Request;
 
 /// The id and the payload of an item.
@@ -64,33 +63,6 @@ impl ScriptCall {
 
     /// How many bytes the items of one script have at most: as many as the largest item.
     pub const MOST_BYTES: usize = 128 * 1_024;
-}
-
-impl QueueCall {
-    /// Returns whether this new call adds items, and items have been coming faster than the server
-    /// takes them. The calls of a burst begin together, so they all wait, however many they are.
-    pub(super) fn is_refused_behind(&self, waiting: &VecDeque<Self>) -> bool {
-        const MANY_CALLS: usize = 4_096;
-        const LONG_WAIT_IN_TIMEOUTS: u32 = 4;
-
-        let adds_items = matches!(self.script.kind, QueueScript::Add | QueueScript::Update);
-        if !adds_items || waiting.len() < MANY_CALLS {
-            return false;
-        }
-
-        let long_wait = self.script.timeout.saturating_mul(LONG_WAIT_IN_TIMEOUTS);
-        let oldest = waiting.front();
-        oldest.is_some_and(|oldest| self.begun.saturating_since(oldest.begun) >= long_wait)
-    }
-
-    /// Tells the caller why the call is not sent. That runs its waker.
-    pub(super) fn fail(self, cause: Cause) {
-        // The caller may have dropped its future.
-        let _ = self.result.send(CallReply {
-            items: self.items.len(),
-            reply: Err(Fault::NotExecuted(cause)),
-        });
-    }
 }
 
 impl CallBatch {

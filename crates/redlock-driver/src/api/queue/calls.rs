@@ -6,6 +6,9 @@
 //!
 //! A call waits in the *backlog* of its runtime until the [`Window`] of bytes in flight has room.
 //! It is then sent in a *batch*: one script for several calls.
+//!
+//! The callers bound the backlog, because each waits for its call. A full backlog must not refuse
+//! calls: a stream of adds replaces each refused one at once, and so would lose most of its items.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -85,13 +88,11 @@ impl QueueCalls {
 
         let mut all = lock(&self.0);
         if let Some(backlog) = all.list.iter().find(|other| other.is_on(here.as_ref())) {
-            let pushed = backlog.push(call);
+            let waker = backlog.push(call);
             drop(all);
 
-            match pushed {
-                Ok(Some(waker)) => waker.wake(),
-                Ok(None) => {}
-                Err(call) => call.fail(Cause::new(CauseKind::Overloaded)),
+            if let Some(waker) = waker {
+                waker.wake();
             }
         } else {
             let backlog = Arc::new(Backlog::new(here, call));
@@ -292,16 +293,11 @@ impl Backlog {
         own.and_then(<dyn Any + Send + Sync>::downcast_ref) == here
     }
 
-    /// Adds a call, and returns the waker of the task, which must be woken under no lock. Returns
-    /// the call if it is refused.
-    fn push(&self, call: QueueCall) -> Result<Option<Waker>, QueueCall> {
+    /// Adds a call, and returns the waker of the task, which must be woken under no lock.
+    fn push(&self, call: QueueCall) -> Option<Waker> {
         let mut waiting = lock(&self.waiting);
-        if call.is_refused_behind(&waiting.calls) {
-            return Err(call);
-        }
-
         waiting.calls.push_back(call);
-        Ok(waiting.waker.take())
+        waiting.waker.take()
     }
 
     /// Fails the calls that have waited for their timeout, because the server has stopped replying.
@@ -317,7 +313,11 @@ impl Backlog {
         drop(waiting);
 
         for call in late {
-            call.fail(cause.clone());
+            // The caller may have dropped its future.
+            let _ = call.result.send(CallReply {
+                items: call.items.len(),
+                reply: Err(Fault::NotExecuted(cause.clone())),
+            });
         }
     }
 }
