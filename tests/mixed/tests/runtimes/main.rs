@@ -11,3 +11,4 @@ mod features;
 mod guide;
 mod readmes;
 mod sizes;
+mod spans;

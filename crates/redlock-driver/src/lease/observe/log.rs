@@ -1,5 +1,6 @@
 //! Logs what happens to leases with `tracing`. Tokens and credentials are never logged.
 
+use std::mem;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use redlock_core::{
     Event, Fault, Instant, LeaseSpec, MachineStats, NodeId, NotAcquiredReason, ReleaseOutcome,
     Reply, printable,
 };
+use tracing::dispatcher::{self, DefaultGuard};
 use tracing::level_filters::LevelFilter;
 use tracing::span::Entered;
 use tracing::{Span, debug, info, trace, warn};
@@ -34,12 +36,45 @@ impl LogScope {
         })
     }
 
-    pub(crate) fn enter(&self) -> Entered<'_> {
-        self.span.enter()
+    pub(crate) fn enter(&self) -> EnteredScope<'_> {
+        EnteredScope {
+            scope: self,
+            entered: Some(self.span.enter()),
+        }
     }
 
     pub(crate) fn set_item(&self, id: &str) {
         self.item.get_or_init(|| printable(id).into());
+    }
+
+    /// Makes the span's subscriber the default of this thread, until the guard is dropped.
+    ///
+    /// `tracing-subscriber` closes a span's parent through the thread's default. Some versions also
+    /// drop a reference in that way when a span is exited. On a thread with another subscriber,
+    /// that panics or closes an unrelated span.
+    fn use_own_subscriber(&self) -> Option<DefaultGuard> {
+        self.span
+            .with_subscriber(|(_, subscriber)| dispatcher::set_default(subscriber))
+    }
+}
+
+impl Drop for LogScope {
+    fn drop(&mut self) {
+        let _default = self.use_own_subscriber();
+        drop(mem::replace(&mut self.span, Span::none()));
+    }
+}
+
+/// Exits the span of a [`LogScope`] when it is dropped.
+pub(crate) struct EnteredScope<'a> {
+    scope: &'a LogScope,
+    entered: Option<Entered<'a>>,
+}
+
+impl Drop for EnteredScope<'_> {
+    fn drop(&mut self) {
+        let _default = self.scope.use_own_subscriber();
+        drop(self.entered.take());
     }
 }
 
