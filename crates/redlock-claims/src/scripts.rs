@@ -156,8 +156,8 @@ pub(crate) static GIVE_BACK: LuaScript = script!(GiveBack, "lua/later.lua", "lua
 pub(crate) static BACKLOG: LuaScript =
     script!(Backlog, "lua/later.lua", "lua/due.lua", "lua/backlog.lua");
 
-/// Counts the items that are ready, delayed, claimed and set aside, those that were completed, and
-/// those that are due.
+/// Counts the items that are ready, delayed, claimed and set aside, those that were completed,
+/// those that are due, and the suspects that wait.
 ///
 /// With `age`, it adds the longest wait of an item that can be claimed, or -1. For that it reads
 /// the first 256 that are ready. Then the reply is 0 for a queue that has never had an item.

@@ -29,6 +29,10 @@ pub struct Counts {
     /// counts in its state above. The suspects in `later` go one at a time, so they count as one at
     /// most.
     pub due: u64,
+    /// The part of [`later`](Self::later) that waits for its turn after a crash or a lost claim.
+    /// These items go one at a time, so more workers do not help. An item counts from when a worker
+    /// has passed it over, and is due until then.
+    pub suspects: u64,
 }
 
 /// The result of [`Claims::status`].
@@ -88,10 +92,11 @@ fn read_status(numbers: &[Reply]) -> Option<Status> {
 }
 
 fn read_counts(numbers: &[Reply]) -> Option<Counts> {
-    let [ready, later, claimed, failed, completed, due] = <&[Reply; 6]>::try_from(numbers)
-        .ok()?
-        .each_ref()
-        .map(number);
+    let [ready, later, claimed, failed, completed, due, suspects] =
+        <&[Reply; 7]>::try_from(numbers)
+            .ok()?
+            .each_ref()
+            .map(number);
     Some(Counts {
         ready: ready?,
         later: later?,
@@ -99,6 +104,7 @@ fn read_counts(numbers: &[Reply]) -> Option<Counts> {
         failed: failed?,
         completed: completed?,
         due: due?,
+        suspects: suspects?,
     })
 }
 

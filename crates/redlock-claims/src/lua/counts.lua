@@ -19,6 +19,8 @@ end
 local now = clock()
 local due, oldest = count_due(later, claimed, now)
 reply[6] = reply[1] + due
+local _, _, suspect, limit = first_later(later, now)
+reply[7] = suspect and count_until(later, limit) or 0
 if not ARGV[1] then return reply end
 if math.max(unpack(reply)) == 0 and not redis.call('GET', added) then return 0 end
 oldest = math.min(oldest, tonumber(redis.call('ZRANGE', claimed, 0, 0, 'WITHSCORES')[2]) or math.huge)
@@ -28,5 +30,5 @@ for at = 0, math.min(reply[1], 256) - 1 do
   local since = select(3, read_state(redis.call('HGET', items, 'a:' .. redis.call('LINDEX', ready, at))))
   oldest = math.min(oldest, tonumber(string.match(since, '^%d+')) or math.huge)
 end
-reply[7] = oldest < math.huge and math.max(now - oldest, 0) or -1
+reply[8] = oldest < math.huge and math.max(now - oldest, 0) or -1
 return reply

@@ -36,8 +36,17 @@ impl Queue {
         .map(count);
         counts
             .into_iter()
-            .chain([Reply::Int(self.completed), self.backlog(now)])
+            .chain([
+                Reply::Int(self.completed),
+                self.backlog(now),
+                self.waiting_suspects(now),
+            ])
             .collect()
+    }
+
+    fn waiting_suspects(&self, now: i64) -> Reply {
+        let first_delayed = (self.first_delayed_time(now), Bytes::default());
+        count(self.later.range(..first_delayed).count())
     }
 
     /// Returns the time of the first suspect, if it can be claimed.

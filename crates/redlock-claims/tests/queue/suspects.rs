@@ -67,6 +67,7 @@ async fn suspects_delay_no_other_item_and_cost_idle_workers_nothing() {
     assert!(worker.try_claim().await.unwrap().is_none());
     assert_eq!(numbers(&worker).await, [0, SUSPECTS - 1, 1, 0]);
     worker.add_in(ms(100), "delayed", "").await.unwrap();
+    assert_eq!(worker.counts().await.unwrap().suspects, SUSPECTS - 1);
     let (delayed, spent) = timed("delayed", ms(100)).await;
     delayed.retry_in(ms(100)).await.unwrap();
     let (retried, spent_again) = timed("delayed", ms(100)).await;

@@ -55,12 +55,12 @@ pub(crate) struct QueueArgs {
     pub(crate) yes: bool,
     /// Print one JSON object; for a list one per line, with the whole payload
     ///
-    /// The counts have queue, ready, later, claimed, failed, completed, due, oldest_age_ms,
-    /// first_failed_at_ms and keys_disagree, which is null without the ACL permission for HLEN. An
-    /// item has id, attempt and payload, and either failed_at_ms and reason, or claimed_until_ms.
-    /// It has is_reason_cut if the reason had more than 512 bytes. --revive and --remove print
-    /// queue, id and state; --revive-all queue and revived; --clear queue, deleted and claimed;
-    /// --clear --failed queue, deleted and failed.
+    /// The counts have queue, ready, later, claimed, failed, completed, due, suspects,
+    /// oldest_age_ms, first_failed_at_ms and keys_disagree, which is null without the ACL
+    /// permission for HLEN. An item has id, attempt and payload, and either failed_at_ms and
+    /// reason, or claimed_until_ms. It has is_reason_cut if the reason had more than 512 bytes.
+    /// --revive and --remove print queue, id and state; --revive-all queue and revived; --clear
+    /// queue, deleted and claimed; --clear --failed queue, deleted and failed.
     ///
     /// Times are Unix times by the server's clock. A field is null if an older version of redlock
     /// did not store it. A payload that is not UTF-8 is null too, and payload_hex has its bytes. An

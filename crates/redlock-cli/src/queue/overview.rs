@@ -58,6 +58,9 @@ pub(super) async fn print(nodes: &NodeArgs, json: bool) -> Result<(), Failure> {
         if let Some(warning) = summary.warning(name) {
             note(&warning);
         }
+        if !json && let Some(suspects) = summary.suspects() {
+            note(&format!("the queue {name:?} has {suspects}"));
+        }
     }
     if forbidden > 0 {
         note(&format!(

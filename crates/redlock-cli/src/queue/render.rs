@@ -132,6 +132,7 @@ impl Summary {
             "failed": self.counts.failed,
             "completed": self.counts.completed,
             "due": self.counts.due,
+            "suspects": self.counts.suspects,
             "oldest_age_ms": self.oldest_age.map(millis),
             "first_failed_at_ms": self.failed_at.map(since_1970),
             "keys_disagree": self.keys.map(Ordering::is_ne),
@@ -154,6 +155,13 @@ impl Summary {
             "the keys of the queue {name:?} disagree, as after a key was deleted or evicted: \
              {finding}"
         ))
+    }
+
+    /// Returns the line about waiting suspects, if there are any.
+    pub(super) fn suspects(&self) -> Option<String> {
+        let count = self.counts.suspects;
+        (count > 0)
+            .then(|| format!("suspects of a crash, which wait to run one at a time: {count}"))
     }
 
     /// Formats the counts as a table, and the ages of the oldest items as sentences.
@@ -189,6 +197,9 @@ impl Summary {
             None => "no item waits for a worker\n".to_owned(),
         };
 
+        if let Some(suspects) = self.suspects() {
+            text += &format!("{suspects}\n");
+        }
         if let Some(at) = self.failed_at {
             text += &format!(
                 "the oldest failed item was set aside {} ago\n",

@@ -174,6 +174,7 @@ async fn due_items_are_those_that_can_be_claimed() {
     assert_eq!(due().await, 1);
     sleep(ms(10)).await;
     assert_eq!(due().await, 2);
+    assert_eq!(queue.counts().await.unwrap().suspects, 3);
     alone.complete().await.unwrap();
     assert_eq!((due().await, numbers(&queue).await), (3, [1, 5, 0, 0]));
 }

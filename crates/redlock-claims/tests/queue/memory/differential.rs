@@ -319,7 +319,7 @@ fn steps_over_all_items_end_at_the_same_item() {
         )]));
         assert_eq!(
             compare(&steps).pop(),
-            Some(Reply::Array(vec![Reply::Int(0); 6]))
+            Some(Reply::Array(vec![Reply::Int(0); 7]))
         );
     }
 }

@@ -1,7 +1,7 @@
 //! The list of queues, and keys that disagree.
 
 use redis::cmd;
-use redlock_tests::harness::{Cluster, may_own_servers, own_servers};
+use redlock_tests::harness::{Cluster, HANG_LIMIT, may_own_servers, own_servers};
 
 use super::{fail, objects, worker};
 use crate::support::{call, urls};
@@ -105,4 +105,36 @@ async fn keys_that_disagree_are_reported_until_the_queue_is_cleared() {
             server.keys()
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn suspects_are_shown_although_none_is_due() {
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
+    let urls = urls(&servers);
+    // With two attempts, one crash makes a suspect.
+    let open = || {
+        worker(&urls[0], "jobs")
+            .configure(|it| it.attempts(2))
+            .unwrap()
+    };
+    let (crashing, queue) = (open(), open());
+
+    let mut claims = Vec::new();
+    for id in ["a", "b", "c"] {
+        crashing.add(id, "").await.unwrap();
+        claims.push(crashing.try_claim().await.unwrap());
+    }
+    assert_eq!(call(&urls, &["queue"]).stderr, "");
+    drop(claims);
+    crashing.close().await;
+
+    let _alone = queue.claim_within(HANG_LIMIT).await.unwrap().unwrap();
+    assert!(queue.try_claim().await.unwrap().is_none());
+
+    call(&urls, &["queue"]).assert(0, "one at a time: 2");
+    call(&urls, &["queue", "--name", "jobs"]).assert(0, "one at a time: 2");
+    let counts = &objects(&call(&urls, &["queue", "--json"]).succeeded())[0];
+    assert!(counts["due"] == 0 && counts["suspects"] == 2, "{counts}");
 }
