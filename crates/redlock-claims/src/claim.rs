@@ -192,7 +192,20 @@ impl<R: Runtime> Claim<R> {
     /// # Errors
     /// As for [`complete`](Self::complete).
     pub async fn release(self) -> Result<(), Error> {
-        self.end(End::Unused).await
+        self.postpone(Duration::ZERO).await
+    }
+
+    /// Gives the item back untouched, because its work cannot begin yet. The claim ends at once,
+    /// and the item is handed out again after `delay`. The attempt does not count, so this can
+    /// repeat without end. It also works on a server that is full.
+    ///
+    /// # Cancel safety
+    /// As for [`complete`](Self::complete).
+    ///
+    /// # Errors
+    /// As for [`complete`](Self::complete).
+    pub async fn postpone(self, delay: Duration) -> Result<(), Error> {
+        self.end(End::Unused(delay)).await
     }
 
     /// Ends the claim in this way, and returns whether the server has accepted that.

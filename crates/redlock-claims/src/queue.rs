@@ -204,7 +204,7 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
             // With a limit of one attempt, only an item that was updated meanwhile is handed out
             // again.
             End::SetAside(reason) => give_back(at_once, "failed", 1, reason),
-            End::Unused => give_back(at_once, "unused", max_attempts, "no attempt was left"),
+            End::Unused(delay) => give_back(*delay, "unused", max_attempts, "no attempt was left"),
             End::Dropped => give_back(
                 at_once,
                 "dropped",

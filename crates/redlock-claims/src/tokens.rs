@@ -17,8 +17,8 @@ pub(crate) enum End {
     Retry(Duration),
     /// The work has failed for this reason, and is not tried again.
     SetAside(Box<str>),
-    /// The work was not begun, so the attempt does not count.
-    Unused,
+    /// The work was not begun, so the attempt does not count. The item waits for this delay.
+    Unused(Duration),
     /// The claim was dropped or lost. The attempt counts, because the item may be the reason.
     Dropped,
 }
@@ -127,7 +127,7 @@ impl Tokens {
             Some(Entry::Nothing { .. }) => None,
             Some(Entry::Delivered(ending)) => Some(ending),
             Some(Entry::Replied { .. }) | None => Some(Ending {
-                end: End::Unused,
+                end: End::Unused(Duration::ZERO),
                 accepted: None,
             }),
         }

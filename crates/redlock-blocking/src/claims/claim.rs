@@ -137,4 +137,13 @@ impl Claim {
     pub fn release(self) -> Result<(), Error> {
         wait(|| self.claim.release())
     }
+
+    /// Gives the item back untouched. It is handed out again after `delay`, and the attempt does
+    /// not count.
+    ///
+    /// # Errors
+    /// As for [`redlock_claims::Claim::postpone`].
+    pub fn postpone(self, delay: Duration) -> Result<(), Error> {
+        wait(|| self.claim.postpone(delay))
+    }
 }

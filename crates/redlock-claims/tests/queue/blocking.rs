@@ -55,6 +55,9 @@ fn item_goes_through_each_state() {
         .release()
         .unwrap();
     let claim = queue.try_claim().unwrap().unwrap();
+    claim.postpone(Duration::from_millis(1)).unwrap();
+    assert_eq!(queue.counts().unwrap().later, 1);
+    let claim = queue.claim_within(HANG_LIMIT).unwrap().unwrap();
     assert_eq!(
         (claim.id(), claim.payload(), claim.attempt()),
         ("a", &b"new"[..], 1)

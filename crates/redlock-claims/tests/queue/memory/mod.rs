@@ -256,3 +256,26 @@ async fn claim_that_ends_on_a_thread_without_a_runtime_is_completed() {
     complete.await.unwrap();
     assert_eq!(numbers(&queue).await, [0; 4]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn postponed_item_waits_and_keeps_its_attempts_and_an_update() {
+    let queue = start().2.configure(|it| it.attempts(2)).unwrap();
+    queue.add("a", "old").await.unwrap();
+    claim(&queue).await.retry_in(ms(0)).await.unwrap();
+
+    for _ in 0..3 {
+        let last = claim(&queue).await;
+        assert_eq!(last.attempt(), 2);
+        last.postpone(HOUR).await.unwrap();
+
+        sleep(HOUR - ms(1)).await;
+        assert!(queue.try_claim().await.unwrap().is_none());
+        sleep(ms(1)).await;
+    }
+
+    let old = claim(&queue).await;
+    queue.add_or_update("a", "new").await.unwrap();
+    old.postpone(ms(1)).await.unwrap();
+    let new = next(&queue).await;
+    assert_eq!((new.payload(), new.attempt()), (&b"new"[..], 1));
+}

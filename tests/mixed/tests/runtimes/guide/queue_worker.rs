@@ -2,12 +2,13 @@
 
 use std::fs::{self, File};
 use std::process::Command;
-use std::thread;
+use std::time::Duration;
+use std::{env, thread};
 
-use redlock_tests::harness::{HANG_LIMIT, wait_until};
+use redlock_tests::harness::{HANG_LIMIT, unique, wait_until};
 use redlock_tests::manual::commands;
 use redlock_tokio::claims::{Claims, Counts};
-use redlock_tokio::{Config, Manager};
+use redlock_tokio::{Config, Manager, MemoryServer, Tokio};
 use rustix::process::Signal;
 use tokio::runtime::Runtime;
 
@@ -29,6 +30,13 @@ mod printed {
     include_examples!("queue-worker": 2 3 4 5 6);
     include_examples!("testing": 3);
     pub(super) const MAIN: fn() = main;
+
+    /// Runs the loop in four tasks for this long.
+    pub(super) async fn work_for(images: &Claims, time: Duration) {
+        let stop = CancellationToken::new();
+        let tasks = futures_util::future::try_join_all([(); 4].map(|()| work(images, &stop)));
+        timeout(time, tasks).await.unwrap_err();
+    }
 }
 
 /// The printed worker with a later `Job`, in which a field has another name. A width of 0 panics.
@@ -325,6 +333,53 @@ fn old_worker_makes_no_dead_letter_of_new_items() {
     new.into_iter().chain([old]).for_each(Process::stop);
 }
 
+#[tokio::test(start_paused = true)]
+async fn unreadable_items_leave_the_worker_its_rate() {
+    let path = env::temp_dir().join(unique("redlock-image"));
+    fs::write(&path, PNG).unwrap();
+    let job = serde_json::json!({ "path": path, "width": 200 }).to_string();
+
+    let completed_beside = async |unreadable| {
+        let server = MemoryServer::new(Tokio::default());
+        let manager = Manager::single(&server, Config::default()).unwrap();
+        let images = Claims::new(&manager, "images").unwrap();
+        for id in 0..600 {
+            let payload = if id < unreadable { "{}" } else { &job };
+            images.add(&format!("image-{id}"), payload).await.unwrap();
+        }
+
+        printed::work_for(&images, Duration::from_secs(60)).await;
+        images.counts().await.unwrap().completed
+    };
+    let (usual, slowed) = (completed_beside(0).await, completed_beside(50).await);
+    fs::remove_file(path).unwrap();
+
+    assert!(
+        usual > 400 && slowed >= usual * 9 / 10,
+        "{slowed} of {usual}"
+    );
+}
+
+#[test]
+fn unreadable_items_stay_alive_on_a_full_server() {
+    let Some(site) = Site::start(printed::MAIN) else {
+        return;
+    };
+    let producer = Producer::new(&site);
+    (0..3).for_each(|image| producer.add_in_later_format(&site, image, 200));
+    producer.upload(&site, 3, Some(PNG));
+    site.server.config_set("maxmemory", "1");
+
+    let worker = site.spawn();
+    wait_until("they had more claims than attempts", HANG_LIMIT, || {
+        end_delays(&site);
+        let counts = producer.counts();
+        assert_eq!(counts.failed, 0);
+        counts.completed == 1 && site.count("unknown format") > 3 * 5
+    });
+    worker.stop();
+}
+
 #[test]
 fn worker_outlives_a_closed_connection_and_the_loss_of_its_keys() {
     let Some(site) = Site::start(printed::MAIN) else {
@@ -364,6 +419,7 @@ fn end_delays(site: &Site) {
     let script = "
         local now = redis.call('TIME')[1] * 1000
         for _, id in ipairs(redis.call('ZRANGEBYSCORE', KEYS[1], now + 1, 'inf')) do
+          redis.call('ZREM', KEYS[1], id) -- A full server allows the writes that follow this one.
           redis.call('ZADD', KEYS[1], now, id)
           redis.call('INCR', KEYS[2])
         end";
