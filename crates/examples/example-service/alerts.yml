@@ -51,8 +51,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the calls of {{ $labels.instance }} fail because of Redis"
-          description: "Redis may be away at times or refuse writes, or the user may lack a right. The log names the cause."
+          summary: "{{ $value | humanizePercentage }} of the calls of {{ $labels.instance }} fail"
+          description: "If redlock_overloaded_total grows, the process makes more calls than Redis can take. Otherwise Redis may be away at times or refuse writes, or the user may lack a right. The log names the cause."
 
       - alert: RedlockLeaseLost
         expr: >

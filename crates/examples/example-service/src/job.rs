@@ -2,36 +2,32 @@
 
 use std::time::Duration;
 
-use redlock_tokio::{Error, Manager, Renewal};
+use redlock_tokio::{Error, Lease, Manager, Renewal};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-const INTERVAL: Duration = Duration::from_secs(5);
+const INTERVAL: Duration = Duration::from_secs(60 * 60);
 
-/// Does the job while this process holds its lease, and waits for the lease otherwise. Returns only if no lease can be
-/// acquired at all, for example because of a setting.
+/// Does the job whenever its lock is free. The lock stays for an interval from the start of each
+/// run, so the schedule is in Redis, and a deploy does not reset it. A run that a deploy cancels
+/// counts too.
+///
+/// Returns only if no lease can be acquired at all, for example because of a setting.
 pub(crate) async fn run(manager: &Manager) -> Result<(), Error> {
     let lock = manager
         .lock("lock:reminders")
-        .auto_renew(Renewal::ThirdOfTtl);
+        .auto_renew(Renewal::ThirdOfTtl)
+        .configure(|settings| settings.hold_at_least(INTERVAL));
+
     loop {
-        match lock.acquire_within(INTERVAL).await {
-            Ok(lease) => {
-                if let Err(lost) = lease.run(remind_regularly()).await {
-                    warn!("the job has stopped here: {lost}");
-                }
-            }
+        let remind = async |_: &Lease| info!("customers are reminded of unpaid orders");
+
+        match lock.run_within(INTERVAL, remind).await.map_err(Error::from) {
+            Ok(()) => sleep(INTERVAL).await,
             Err(Error::NotAcquired(failure)) if failure.is_taken() => {}
             Err(Error::NotAcquired(failure)) => warn!("the job cannot run here: {failure}"),
+            Err(Error::LockLost(lost)) => warn!("the job has lost its lease: {lost}"),
             Err(other) => return Err(other),
         }
-    }
-}
-
-/// Waits before it works. So there is an interval between two runs also if another process takes over.
-async fn remind_regularly() {
-    loop {
-        sleep(INTERVAL).await;
-        info!("customers are reminded of unpaid orders");
     }
 }

@@ -9,6 +9,7 @@
 mod alerts;
 mod blocking_work;
 mod database;
+mod deploys;
 mod guide;
 mod log;
 mod outages;
@@ -23,6 +24,8 @@ use log::Log;
 use redlock_tests::harness::{HANG_LIMIT, own_servers, unused_address, wait_until};
 use rustix::process::Signal;
 use service::{Service, key_of};
+
+const JOB_KEY: &str = "lock:reminders";
 
 #[test]
 fn order_is_shipped_by_one_request_at_a_time() {
@@ -108,17 +111,20 @@ fn job_runs_in_one_process() {
         (second, first)
     };
     active.1.next("reminded");
-    active.1.next("reminded");
-    assert!(!standby.1.so_far().contains("reminded"));
-
     active.0.signal(Signal::TERM);
     active.0.finish();
+    assert!(!standby.1.so_far().contains("reminded"));
+
+    // The lock outlasts its process. Deleting it stands for the end of the interval.
+    assert!(nodes[0].del(JOB_KEY));
     standby.1.next("reminded");
 }
 
 #[test]
 fn metrics_can_be_parsed() {
     let Some(nodes) = own_servers(1) else { return };
+    // Keeps the job's lease out of the metrics.
+    nodes[0].set_px(JOB_KEY, "another client", HANG_LIMIT * 2);
     let service = Service::start(&nodes[0].url(), &Log::new());
     assert_eq!(service.ship(42).status, 200);
 
@@ -168,6 +174,7 @@ fn running_request_ends_before_the_process() {
             assert_eq!(request.join().unwrap().status, 200);
         });
         service.finish();
+        nodes[0].del(JOB_KEY);
         assert_eq!(nodes[0].keys_matching("*"), ["lock:{orders}:fence"]);
     }
 }

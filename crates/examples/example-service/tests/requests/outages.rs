@@ -21,8 +21,7 @@ fn one_redis_is_busy_stopped_frozen_and_full() {
     if !may_own_servers() {
         return;
     }
-    // With its data, so that the job keeps its lease.
-    let (server, log) = (Server::builder().appendonly(true).start(), Log::new());
+    let (server, log) = (Server::builder().start(), Log::new());
     let (service, mut scrapes) = start(&server.url(), &log);
     server.set(&key_of(1), "another client");
     for _ in 0..5 {
@@ -194,7 +193,7 @@ fn primary_is_killed_and_failed_over() {
     }
     let deployment =
         SentinelDeployment::builder().down_after(SentinelDeployment::SHORTEST_DOWN_AFTER);
-    // After a split vote of the sentinels, the next one must come before the lease of the job ends.
+    // After a split vote of the sentinels, the next one must come before the test gives up.
     let deployment = deployment.failover_timeout(Duration::from_secs(2)).start();
     let (service, mut scrapes) = start(&deployment.url(), &Log::new());
     let primary =
@@ -230,11 +229,11 @@ fn primary_is_killed_and_failed_over() {
     scrapes.check_alerts();
 }
 
-/// Starts a process, and waits until its job has a lease. From then on it sends only a renewal every 10 s.
+/// Starts a process, and waits until its job has run. From then on it is idle.
 fn start(urls: &str, log: &Log) -> (Service, Scrapes) {
     let (service, mut scrapes) = (Service::start(urls, log), Scrapes::default());
-    wait_until("the job has its lease", HANG_LIMIT, || {
-        service.metric("redlock_acquired_total") > 0.0
+    wait_until("the job has run", HANG_LIMIT, || {
+        service.metric("redlock_released_total") > 0.0
     });
     scrapes.take(&service, 2, &[]);
     (service, scrapes)
