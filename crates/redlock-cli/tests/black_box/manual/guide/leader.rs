@@ -89,7 +89,7 @@ fn unit_leads_and_frees_the_lock_when_it_is_stopped() {
 fn new_pod_is_ready_as_a_standby_and_leads_when_the_old_pods_have_stopped() {
     let Some(site) = Site::start() else { return };
     site.install("importer", IMPORTER);
-    let [container, probe] = pod_commands(PAGE);
+    let [_self_test, container, probe] = pod_commands(PAGE);
     site.run(&probe).succeeded();
     let mut old_leader = site.spawn(&container);
     await_steps(&site, "leading");
