@@ -4,7 +4,7 @@
 //! Each function panics if a property does not hold that must hold for every input. None needs a sanitizer: there is no
 //! unsafe code, and the checks are about the meaning of results.
 //!
-//! See `docs/internals/fuzzing.md`.
+//! See `docs/internals/testing.md`.
 
 #![forbid(unsafe_code)]
 
