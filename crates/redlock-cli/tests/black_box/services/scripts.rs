@@ -173,6 +173,53 @@ fn trap_can_write_to_the_reader_of_its_log() {
     }
 }
 
+/// In the last one, a subshell stays between the script and `tee`, as it always does in old shells.
+const TEES: [&str; 3] = [
+    "exec > >(tee -a out)",
+    "exec > >(tee -a out) 2> >(tee -a err >&2)",
+    "exec > >(tee -a out; exit)",
+];
+
+#[test]
+fn handler_can_write_to_a_tee_that_reads_standard_output() {
+    let trap = "trap 'sleep 0.2; echo tidied' EXIT; echo; sh worker";
+    let service = r#"echo; exec perl -e '
+        $SIG{TERM} = sub { select undef, undef, undef, 0.2; print "tidied\n"; exit 143 };
+        system "echo $$ >pids"; sleep 600'"#;
+
+    for redirection in TEES {
+        for options in SPARING_MODES {
+            for rest in [trap, service] {
+                let job = Job::new();
+                let script = format!("{redirection}; {rest}");
+                let mut leader = start(&job, options, &script);
+                job.files.await_line("out");
+
+                leader.signal(Signal::TERM);
+                leader.finish();
+                let log = job.files.read("out");
+                assert!(log.contains("tidied"), "{options:?} {script}");
+            }
+        }
+    }
+}
+
+#[test]
+fn script_that_logs_through_tee_survives_a_reload() {
+    for redirection in TEES {
+        let job = Job::new();
+        let script = format!(
+            "{redirection}; trap 'reloaded=1' HUP; echo; echo $$ >pids
+            until [ $reloaded ]; do sleep 0.05; done; sleep 0.2; echo working; exit 3"
+        );
+        let mut leader = start(&job, &[], &script);
+        job.files.await_line("out");
+
+        leader.signal(Signal::HUP);
+        assert_eq!(leader.finish().code, 3, "{script}");
+    }
+}
+
 #[test]
 fn reader_that_a_daemon_keeps_alive_does_not_keep_the_lease() {
     let job = Job::new();
@@ -194,6 +241,9 @@ fn consumer_of_a_stopped_producer_reports_no_success() {
         for step in [
             "sh producer | gzip | sh consumer",
             "sh producer > >(sh consumer)",
+            "sh producer > >(tee copy | sh consumer)",
+            "sh producer > >(tee >(sh consumer))",
+            "sh producer > >(sh worker & tee copy && echo >success)",
             "perl -e 'mkdir q(begun); sleep 600' >(sh consumer)",
             "perl -e 'mkdir q(begun); sleep 600' > >(sh consumer)",
             // If the producer got its signal first, those for `sleep` would let the consumer finish.

@@ -26,10 +26,19 @@ pub(super) struct Router {
     scope: Scope,
     /// The processes that existed when the signal came to a process above them.
     below_receivers: BTreeSet<Identity>,
-    /// The readers of a script's standard error, with their descendants. Without them, the script's
-    /// handler would die of SIGPIPE. `None` if they are not spared.
-    log_readers: Option<BTreeSet<Identity>>,
+    /// `None` if they are not spared.
+    log_readers: Option<LogReaders>,
     scripts: Scripts,
+}
+
+/// The processes without which a script's handler would die of SIGPIPE.
+#[derive(Default)]
+struct LogReaders {
+    /// The readers of a script's standard error, with their descendants.
+    of_stderr: BTreeSet<Identity>,
+    /// Each `tee` that reads a script's output. That may be a backup, but `tee` publishes nothing.
+    /// The signal goes on to its descendants, which might.
+    tees: BTreeSet<Identity>,
 }
 
 /// The result of one round.
@@ -69,7 +78,7 @@ impl Router {
             signal,
             scope,
             below_receivers: BTreeSet::new(),
-            log_readers: Some(BTreeSet::new()),
+            log_readers: Some(LogReaders::default()),
             scripts: Scripts::default(),
         }
     }
@@ -94,8 +103,18 @@ impl Router {
                 Scope::Group | Scope::All => false,
             };
             let reads_log = keeps_its_reader && process.reads == Some(Stream::Stderr);
-            if reads_log || log_readers.contains(&parent.identity()) {
-                log_readers.insert(process.identity());
+            if reads_log || log_readers.of_stderr.contains(&parent.identity()) {
+                log_readers.of_stderr.insert(process.identity());
+            }
+
+            // After `exec service`, the script is no shell any more.
+            let keeps_its_tee = |script| match self.scope {
+                Scope::Main => work.is_command(script),
+                Scope::Program => true,
+                Scope::Group | Scope::All => false,
+            };
+            if script_of_tee(process, work).is_some_and(keeps_its_tee) {
+                log_readers.tees.insert(process.identity());
             }
         }
     }
@@ -107,7 +126,13 @@ impl Router {
 
     pub(super) fn is_log_reader(&self, process: &Process) -> bool {
         let readers = self.log_readers.as_ref();
-        readers.is_some_and(|readers| readers.contains(&process.identity()))
+        let is_tee = readers.is_some_and(|readers| readers.tees.contains(&process.identity()));
+        is_tee || self.reads_stderr(process)
+    }
+
+    fn reads_stderr(&self, process: &Process) -> bool {
+        let readers = self.log_readers.as_ref();
+        readers.is_some_and(|readers| readers.of_stderr.contains(&process.identity()))
     }
 
     pub(super) fn was_below_receiver(&self, process: &Process) -> bool {
@@ -131,7 +156,7 @@ impl Router {
         let mut reached: BTreeMap<i32, Reached<'_>> = BTreeMap::new();
 
         for process in work.living() {
-            if self.is_log_reader(process) {
+            if self.reads_stderr(process) {
                 continue;
             }
 
@@ -165,6 +190,7 @@ impl Router {
             };
 
             match route {
+                Route::Direct if self.is_log_reader(process) => {}
                 Route::Direct => _ = routes.direct.insert(process.pid),
                 Route::Forwarded | Route::InnerGuardian => receipts.add(process),
                 Route::Presumed | Route::Unknown => {}
@@ -278,5 +304,25 @@ impl Router {
         } else {
             Route::Direct
         }
+    }
+}
+
+/// If a process is a `tee`, returns the one whose output it reads: its parent, or the parent of
+/// the subshell that runs `>(tee log)`.
+fn script_of_tee<'a>(process: &Process, work: &'a Work) -> Option<&'a Process> {
+    if process.name != "tee" {
+        return None;
+    }
+
+    let parent = work.parent_of(process)?;
+    if process.reads.is_some() {
+        return Some(parent);
+    }
+
+    let is_subshell = parent.is_shell && parent.is_fork;
+    if is_subshell && parent.reads.is_some() {
+        work.parent_of(parent)
+    } else {
+        None
     }
 }
