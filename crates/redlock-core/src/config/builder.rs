@@ -3,7 +3,7 @@
 use core::num::NonZeroU32;
 use core::time::Duration;
 
-use super::settings::{check_ttl, guard_for};
+use super::settings::{Store, check_ttl, guard_for};
 use crate::config::{Config, ConfigError, DriftFactor, Renewal, Ttl};
 
 const MIN_DURATION: Duration = Duration::from_millis(1);
@@ -280,7 +280,7 @@ impl ConfigBuilder {
             replicas: self.replicas,
             wake_on_release: self.wake_on_release,
             fencing_by_clock: self.fencing_by_clock,
-            is_for_etcd: false,
+            store: Store::Other,
         })
     }
 }

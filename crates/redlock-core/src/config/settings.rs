@@ -1,5 +1,6 @@
 //! Contains the checked settings.
 
+use core::hash::{Hash, Hasher};
 use core::num::NonZeroU32;
 use core::time::Duration;
 
@@ -47,7 +48,25 @@ pub struct Config {
     pub(super) replicas: u32,
     pub(super) wake_on_release: bool,
     pub(super) fencing_by_clock: bool,
-    pub(super) is_for_etcd: bool,
+    pub(super) store: Store,
+}
+
+/// Decides the default of `operation_timeout`. It follows from the nodes and is no setting, so all
+/// its values are equal: a manager's `Config` equals the one that it was given.
+#[derive(Clone, Copy, Debug, Eq)]
+pub(super) enum Store {
+    Etcd,
+    Other,
+}
+
+impl PartialEq for Store {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Hash for Store {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 /// Whether and how often a held lease is renewed automatically. A duration converts into
@@ -106,10 +125,9 @@ impl Config {
         const MAX_DEFAULT_ON_ETCD: Duration = Duration::from_secs(2);
         const MIN: Duration = Duration::from_millis(1);
 
-        let max = if self.is_for_etcd {
-            MAX_DEFAULT_ON_ETCD
-        } else {
-            MAX_DEFAULT
+        let max = match self.store {
+            Store::Etcd => MAX_DEFAULT_ON_ETCD,
+            Store::Other => MAX_DEFAULT,
         };
         self.operation_timeout
             .unwrap_or_else(|| (self.ttl.as_duration() / 5).clamp(MIN, max))
@@ -120,7 +138,11 @@ impl Config {
     #[doc(hidden)]
     #[must_use]
     pub const fn for_etcd(mut self, is_for_etcd: bool) -> Self {
-        self.is_for_etcd = is_for_etcd;
+        self.store = if is_for_etcd {
+            Store::Etcd
+        } else {
+            Store::Other
+        };
         self
     }
 
@@ -236,7 +258,7 @@ impl Default for Config {
             replicas: 0,
             wake_on_release: true,
             fencing_by_clock: false,
-            is_for_etcd: false,
+            store: Store::Other,
         }
     }
 }

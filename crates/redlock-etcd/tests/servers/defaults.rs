@@ -1,5 +1,6 @@
 //! The default settings, on a cluster that is slow or has no leader.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use redlock_etcd::EtcdNode;
@@ -69,4 +70,13 @@ async fn extension_gets_its_etcd_lease_while_it_reads() {
     let [read, grant] = ["Range", "LeaseGrant"].map(|method| relay.hold_request(method));
     let both_arrive = async { drop(tokio::join!(read, grant)) };
     tokio::join!(lease.extend(HOUR), both_arrive).0.unwrap();
+}
+
+#[test]
+fn manager_returns_a_config_that_equals_the_given_one() {
+    let given = Config::default();
+    let manager = Manager::single(EtcdNode::new(["127.0.0.1:1"]), given.clone()).unwrap();
+
+    assert_eq!(manager.config(), &given);
+    assert!(HashSet::from([given]).contains(manager.config()));
 }
