@@ -2,9 +2,13 @@
 //! its requests. No I/O.
 
 use std::collections::BTreeMap;
+use std::future::pending;
+use std::mem;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::select;
 use redlock_core::{Cause, CauseKind, Fault, Instant, Quarantine, Reply};
 
 use crate::request::{HealthEvent, HealthTracker, NodeState};
@@ -47,7 +51,7 @@ pub(super) struct Expected {
     /// `None` once it has a result.
     number: Option<u64>,
     /// It has too little time for a timeout to mean anything, as the last attempt of a wait may
-    /// have.
+    /// have, or the runtime has had too few turns.
     is_short: bool,
 }
 
@@ -151,6 +155,40 @@ impl Observer {
 }
 
 impl Expected {
+    /// Waits for a result that has to pass through other tasks. It is not due before the runtime
+    /// has had the turns for that, so that a busy client does not report its node as down.
+    pub(super) async fn allow_turns<T>(&mut self, result: impl Future<Output = T>) -> T {
+        let turns = async {
+            self.count_turns().await;
+            pending().await
+        };
+        select(pin!(result), pin!(turns)).await.factor_first().0
+    }
+
+    async fn count_turns(&mut self) {
+        let never = Instant::from_epoch(Duration::MAX);
+        let Some(due) = self.replace_due(never) else {
+            return;
+        };
+        let is_short = mem::replace(&mut self.is_short, true);
+
+        // On an idle runtime, the turns take a quarter of the request's time at most.
+        let quarter = due.saturating_since(self.runtime.now()) / 4;
+        for _ in (1..=TURNS).take_while(|&turns| TURN * turns <= quarter) {
+            let next = self.runtime.now().saturating_add(TURN);
+            self.runtime.sleep_until(next).await;
+        }
+
+        self.is_short = is_short;
+        self.replace_due(due);
+    }
+
+    /// Sets when the reply is due, and returns the previous time. `None` if the request is gone.
+    fn replace_due(&self, due: Instant) -> Option<Instant> {
+        let mut requests = lock(&self.observer.requests);
+        Some(mem::replace(requests.due.get_mut(&self.number?)?, due))
+    }
+
     /// Updates the health of the node with the result of this request.
     pub(super) fn on_result(mut self, result: &Result<Reply, Fault>) {
         let Some(number) = self.number.take() else {
@@ -214,3 +252,9 @@ impl Drop for Expected {
         });
     }
 }
+
+/// How many turns of the runtime a command on etcd may need: up to three for each of its requests,
+/// and for a login.
+const TURNS: u32 = 12;
+/// The sleep by which one turn is counted.
+const TURN: Duration = Duration::from_millis(25);

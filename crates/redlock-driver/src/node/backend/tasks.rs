@@ -20,6 +20,8 @@ use crate::runtime::{AnyRuntime, Runtime, fork, lock};
 /// Runs each request in a task of its own, on the runtime of the caller.
 pub(super) struct RequestTasks {
     order: Order,
+    /// On etcd, a result takes several turns of the runtime, however fast the server is.
+    is_etcd: bool,
     runtime: Option<AnyRuntime>,
     tasks: Arc<Mutex<Tasks>>,
     observer: Option<Arc<Observer>>,
@@ -58,11 +60,17 @@ impl RequestTasks {
     pub(super) fn new(order: Order, options: &BackendOptions) -> Self {
         Self {
             order,
+            is_etcd: false,
             runtime: options.runtime.clone(),
             tasks: Arc::default(),
             observer: options.health.observer.clone(),
             leftovers: Arc::clone(&options.leftovers),
         }
+    }
+
+    pub(super) const fn for_etcd(mut self, is_etcd: bool) -> Self {
+        self.is_etcd = is_etcd;
+        self
     }
 
     /// Sends a request, and lets the observer derive the node's health from its result. Its reply
@@ -83,9 +91,19 @@ impl RequestTasks {
         }
 
         let reply = start(request);
+        let is_etcd = self.is_etcd;
+        let is_release = request.role == Role::Release;
         async move {
-            let reply = reply.await;
-            if let Some(expected) = expected {
+            let reply = match &mut expected {
+                Some(expected) if is_etcd => expected.allow_turns(reply).await,
+                _ => reply.await,
+            };
+
+            // etcd's transport gives this reply by itself if it has not sent the acquire.
+            let may_be_local = is_etcd && is_release && reply == Ok(Reply::Int(0));
+            if let Some(expected) = expected
+                && !may_be_local
+            {
                 expected.on_result(&reply);
             }
             reply

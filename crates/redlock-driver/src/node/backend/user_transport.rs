@@ -23,9 +23,10 @@ pub(in crate::node) struct UserTransport<T> {
 
 impl<T: Transport> UserTransport<T> {
     pub(in crate::node) fn new(transport: Arc<T>, options: &BackendOptions) -> Self {
+        let tasks = RequestTasks::new(Order::FirstPolls, options);
         Self {
+            tasks: tasks.for_etcd(transport.is_etcd()),
             transport,
-            tasks: RequestTasks::new(Order::FirstPolls, options),
         }
     }
 
