@@ -39,6 +39,7 @@
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod api;
+mod backoff;
 mod check;
 mod cluster;
 mod keys;

@@ -17,7 +17,7 @@ use redlock_driver::{Instant, Runtime as _, Stream, Ttl};
 use tokio::sync::watch::{Sender, channel};
 
 use crate::api::{LeaseKeepAliveRequest, LeaseRevokeRequest, RangeRequest};
-use crate::cluster::{CallError, Cluster, Tries};
+use crate::cluster::{CallError, Cluster, Deadline, Tries};
 use crate::keys::{Acquired, Keys};
 use crate::watch::watch;
 
@@ -127,7 +127,8 @@ impl Lines {
         }
 
         let others_wait = async { turn == Turn::NotFirst && self.has_waiters(key, end).await };
-        let (found, others_wait) = tokio::join!(self.keys.read(key.as_bytes(), end), others_wait);
+        let (found, others_wait) =
+            tokio::join!(self.keys.read(key.as_bytes(), end.into()), others_wait);
         let is_taken = found?.is_some();
         if is_taken || !others_wait {
             return Ok(is_taken);
@@ -301,8 +302,8 @@ impl Lines {
             .await;
     }
 
-    fn end(&self) -> Instant {
-        self.cluster.after(TIMEOUT)
+    fn end(&self) -> Deadline {
+        self.cluster.after(TIMEOUT).into()
     }
 
     fn first(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, First>> {

@@ -16,9 +16,10 @@ use redlock_driver::{
 };
 use tokio::runtime::Handle;
 
+use crate::backoff::Backoff;
 use crate::check::check;
-use crate::cluster::{CallError, Cluster, Tries};
-use crate::keys::{Acquired, Extensions, Keys, Release, Releases};
+use crate::cluster::{CallError, Cluster, Deadline, Tries};
+use crate::keys::{Acquired, CleanUp, Extensions, Keys, Release, Releases};
 use crate::line::Lines;
 use crate::watch::watch;
 
@@ -26,6 +27,7 @@ use crate::watch::watch;
 #[derive(Clone)]
 pub(crate) struct EtcdTransport {
     cluster: Arc<Cluster>,
+    backoff: Backoff,
     keys: Arc<Keys>,
     extensions: Extensions,
     releases: Arc<Releases>,
@@ -40,6 +42,7 @@ impl EtcdTransport {
         let lines = Arc::new(Lines::new(Arc::clone(&cluster), Arc::clone(&keys)));
 
         Self {
+            backoff: Backoff::new(Arc::clone(&cluster)),
             cluster,
             keys,
             extensions: Extensions::default(),
@@ -91,20 +94,30 @@ impl EtcdTransport {
         ttl: Ttl,
     ) -> Execution {
         let this = self.clone();
+        let key = Arc::clone(&command.key);
         let end = self.before(command.deadline);
         let token = command.intent.token();
         let is_fenced = matches!(command.intent, Intent::FencedAcquire { .. });
+        self.releases.on_acquire(token);
 
         Box::pin(async move {
             this.wait_for_releases(&resources, end).await;
 
             let mut tries = Tries::default();
+            let acquire = this.read_and_acquire(&resources, value.as_bytes(), ttl, &mut tries, end);
             let acquired = this
-                .read_and_acquire(&resources, value.as_bytes(), ttl, &mut tries, end)
+                .backoff
+                .run(&key, ACQUIRE_ROUND_TRIPS, end, acquire)
                 .await;
             if !tries.may_be_executed() {
-                // Nothing was stored, so the release that follows needs no write.
-                this.releases.on_refused(token);
+                // A plain acquire may be the repair of a held lease, and a key that is taken may
+                // have this token.
+                let clean_up = if is_fenced && acquired.is_err() {
+                    CleanUp::Nothing
+                } else {
+                    CleanUp::ReadFirst
+                };
+                this.releases.on_refused(token, clean_up);
             }
 
             match acquired {
@@ -140,7 +153,7 @@ impl EtcdTransport {
             }
             self.lines.first_place(key)
         } else {
-            if let Some(index) = self.keys.first_taken(resources, end).await? {
+            if let Some(index) = self.keys.first_taken(resources, end.into()).await? {
                 return Ok(Acquired::Taken(index));
             }
             // etcd limits the operations of a transaction, and several keys may use all of them. So
@@ -149,7 +162,7 @@ impl EtcdTransport {
         };
 
         self.keys
-            .acquire(resources, value, ttl, place.as_deref(), tries, end)
+            .acquire(resources, value, ttl, place.as_deref(), tries, end.into())
             .await
     }
 
@@ -161,8 +174,8 @@ impl EtcdTransport {
         value: StoredValue,
         ttl: Ttl,
     ) -> Execution {
-        let keys = Arc::clone(&self.keys);
-        let end = self.before(command.deadline);
+        let this = self.clone();
+        let key = Arc::clone(&command.key);
 
         // A delayed extension must not shorten a later one. Tasks may start in any order, so their
         // order is noted here and not in the future.
@@ -170,11 +183,29 @@ impl EtcdTransport {
             .extensions
             .begin(&command.key, command.intent.token(), ttl);
 
+        let mut deadline = Deadline::from(self.before(command.deadline));
+        if extension.outlasts_deadline() {
+            deadline.end = deadline.end.max(self.cluster.after(ttl.as_duration()));
+        }
+
         Box::pin(async move {
             let mut tries = Tries::default();
-            let extended = keys
-                .extend(&resources, value.as_bytes(), &extension, &mut tries, end)
-                .await;
+            let extend = this.keys.extend(
+                &resources,
+                value.as_bytes(),
+                &extension,
+                &mut tries,
+                deadline,
+            );
+            let extended = if extension.outlasts_deadline() {
+                extend.await
+            } else {
+                // A lease sends a second extension only after the first has timed out.
+                this.backoff.on_timeout();
+                this.backoff
+                    .run(&key, EXTEND_ROUND_TRIPS, deadline.end, extend)
+                    .await
+            };
             extended
                 .map(yes_or_no)
                 .map_err(|error| tries.into_fault(error.cause))
@@ -252,12 +283,14 @@ impl Transport for EtcdTransport {
         deadline: Instant,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
         let keys = Arc::clone(&self.keys);
+        let backoff = self.backoff.clone();
         let key = Arc::clone(key);
         let end = self.before(deadline);
 
         async move {
-            let found = keys
-                .read(key.as_bytes(), end)
+            let read = keys.read(key.as_bytes(), end.into());
+            let found = backoff
+                .run(&key, 1, end, read)
                 .await
                 .map_err(|error| Fault::NotExecuted(error.cause))?;
             Ok(found.map_or(Reply::Nil, |found| Reply::Text(found.value.into())))
@@ -303,6 +336,11 @@ impl Transport for EtcdTransport {
         self.cluster.close();
     }
 }
+
+/// A read, the grant of an etcd lease, and the transaction.
+const ACQUIRE_ROUND_TRIPS: u32 = 3;
+/// The read and the grant share one.
+const EXTEND_ROUND_TRIPS: u32 = 2;
 
 type Resources = Arc<[Arc<str>]>;
 type Execution = BoxFuture<'static, Result<Reply, Fault>>;

@@ -39,6 +39,8 @@ pub(crate) trait Call: Message + Clone + 'static {
     /// Whether a member passes the request on to the leader at once, and does not notice if it is
     /// lost there.
     const IS_WRITE: bool = false;
+    /// Whether a member replies to such requests in their order.
+    const IS_ORDERED: bool = false;
     /// Whether the method takes a stream, here of one request.
     const IS_STREAM: bool = false;
 
@@ -58,7 +60,6 @@ pub(crate) trait Call: Message + Clone + 'static {
 pub(crate) trait KeepsKeys: Call {}
 
 impl KeepsKeys for RangeRequest {}
-impl KeepsKeys for LeaseGrantRequest {}
 impl KeepsKeys for LeaseKeepAliveRequest {}
 impl KeepsKeys for LeaseTimeToLiveRequest {}
 impl KeepsKeys for StatusRequest {}
@@ -66,6 +67,7 @@ impl KeepsKeys for StatusRequest {}
 impl Call for RangeRequest {
     type Reply = RangeResponse;
     const PATH: &'static str = "/etcdserverpb.KV/Range";
+    const IS_ORDERED: bool = true;
 
     fn cluster_id(reply: &Self::Reply) -> Option<ClusterId> {
         id_in(reply.header)

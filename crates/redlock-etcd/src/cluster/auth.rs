@@ -8,6 +8,7 @@ use redlock_tokio::Tokio;
 use tokio::sync::Semaphore;
 
 use super::logins::Logins;
+use super::time::TICK;
 use crate::api::{AuthToken, AuthenticateRequest};
 use crate::provider::Provider;
 
@@ -24,7 +25,7 @@ struct State {
     token: Option<AuthToken>,
     /// Since when requests with this token wait, and none has got a reply.
     silent_since: Option<Instant>,
-    /// How many tokens were replaced for that reason since the last reply.
+    /// How many tokens were replaced for that reason since the last reply that was in time.
     silent_tokens: u32,
 }
 
@@ -63,11 +64,15 @@ impl Auth {
         self.state().token.take_if(|current| current == token);
     }
 
-    /// Notes that a request has got a reply.
-    pub(super) fn on_reply(&self) {
+    /// Notes that a request has got a reply after this time.
+    pub(super) fn on_reply(&self, took: Duration) {
         let mut state = self.state();
         state.silent_since = None;
-        state.silent_tokens = 0;
+
+        // If a late reply ended the backoff, a slow cluster would get a login for each request.
+        if took < MAX_SILENCE {
+            state.silent_tokens = 0;
+        }
     }
 
     /// Resolves when a request that waits should get another token. Checks once in each `interval`.
@@ -84,6 +89,12 @@ impl Auth {
             if state.token.as_ref() != Some(token) {
                 // Another caller has replaced or forgotten the token.
                 return;
+            }
+
+            // The reply may have arrived while the runtime was blocked.
+            if runtime.now().saturating_since(start) > interval + TICK {
+                state.silent_since = None;
+                continue;
             }
 
             let since = *state.silent_since.get_or_insert(start);
@@ -119,7 +130,7 @@ mod tests {
             let token = Some(number.into());
             auth.on_login(token.clone());
             if seconds == 2 {
-                auth.on_reply();
+                auth.on_reply(Duration::ZERO);
             }
             let start = runtime.now();
             auth.silence(&token, &runtime, Duration::from_millis(500))

@@ -1,5 +1,6 @@
 //! One connection to a member: to which cluster it leads, and whether it gives replies.
 
+use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,17 +8,24 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use http::Uri;
+use hyper::rt::Executor as _;
 use hyper_util::rt::TokioIo;
 use redlock_driver::{Cause, Instant, Runtime as _};
 use redlock_tokio::Tokio;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-use super::error::{TryError, connect_cause};
+use super::deadline::Deadline;
+use super::error::{TryError, connect_cause, handshake_cause};
 use super::executor::Executor;
 use super::schedule::RETRY_INTERVAL;
+use super::time::TICK;
 use crate::api::{self, AuthToken, Call, ClusterId, Watch};
 
 /// A connection on which the member has replied. It is closed when it is dropped, and its last
@@ -30,23 +38,47 @@ pub(super) struct Connection {
     cluster_id: Option<ClusterId>,
     dns_failure: Option<Cause>,
     is_retired: Arc<AtomicBool>,
-    silence: Mutex<Silence>,
+    silence: Arc<Mutex<Silence>>,
 }
 
-/// For how long requests have waited in vain since the last usable reply. Idle time does not count.
+/// The best usable reply that a connection has had.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Replied {
+    #[default]
+    Never,
+    /// It took [`MAX_SILENCE`] or longer.
+    Late,
+    InTime,
+}
+
+/// For how long requests have waited in vain since the last usable reply. The time does not count
+/// while the connection is idle, or the runtime is blocked.
 #[derive(Default)]
 struct Silence {
     total: Duration,
     /// Requests overlap, and each moment counts once.
     counted_until: Instant,
-    has_had_reply: bool,
+    /// One of these requests has failed, was given up, or is overdue.
+    has_missed_reply: bool,
+    replied: Replied,
+    late_reply: Option<LateReply>,
 }
 
-/// A request in flight. When it is dropped, the time since the last usable reply counts as silence.
-struct Waiting<'a> {
+/// The reply to a request that was given up. A task waits for it until this is dropped.
+struct LateReply {
+    dropped: watch::Sender<()>,
+    is_ordered: bool,
+}
+
+/// A request in flight. Dropping it before its reply gives it up.
+struct Waiting<'a, C: Call> {
     connection: &'a Connection,
     sent_at: Instant,
+    /// `None` after the reply.
+    reply: Option<ReplyFuture<C>>,
 }
+
+type ReplyFuture<C> = BoxFuture<'static, Result<<C as Call>::Reply, Status>>;
 
 /// Gives tonic one socket. With a second one, a channel would connect again by itself: with old
 /// certificates, and possibly to another cluster.
@@ -75,12 +107,12 @@ impl Connection {
             .executor(Executor(Handle::current()))
             .connect_with_connector(socket)
             .await
-            .map_err(|error| connect_cause(&error))?;
+            .map_err(|error| handshake_cause(connect_cause(&error)))?;
 
         let cluster_id = match api::cluster_id(&channel).await.map_err(TryError::from) {
             Ok(id) => id,
             Err(error) if error.is_reply() => None,
-            Err(error) => return Err(error.into_cause()),
+            Err(error) => return Err(handshake_cause(error.into_cause())),
         };
 
         Ok(Self {
@@ -91,35 +123,112 @@ impl Connection {
             cluster_id,
             dns_failure,
             is_retired,
-            silence: Mutex::default(),
+            silence: Arc::default(),
         })
     }
 
-    /// Sends a request, and returns the reply.
+    /// Sends a request, and returns the reply. Once it is overdue, its silence can get the
+    /// connection replaced.
     pub(super) async fn call<C: Call>(
         &self,
         request: C,
         token: AuthToken,
+        deadline: Option<Deadline>,
     ) -> Result<C::Reply, TryError> {
-        let waiting = Waiting {
+        let due = deadline.map(|deadline| deadline.due);
+        let is_given_up_when_due = deadline.is_some_and(|it| it.due == it.end);
+        if C::IS_ORDERED && is_given_up_when_due {
+            self.wait_for_earlier_read(due).await;
+        }
+
+        let sent_at = self.runtime.now();
+        let mut waiting = Waiting::<C> {
             connection: self,
-            sent_at: self.runtime.now(),
+            sent_at,
+            reply: None,
         };
-        let reply = api::call(self.channel.clone(), request, token).await;
-        let reply = reply.map_err(TryError::from);
+        let call = Box::pin(api::call(self.channel.clone(), request, token));
+        let reply = tokio::select! {
+            biased;
+            reply = waiting.reply.insert(call) => reply.map_err(TryError::from),
+            never = self.count_silence(sent_at, due) => match never {},
+        };
+        waiting.reply = None;
 
         let now = self.runtime.now();
-        match &reply {
+        let mut silence = self.lock();
+        if !is_usable(&reply) {
             // A member that is cut off refuses at once, so the pause until the next try counts too.
-            Err(error) if !error.is_final() && !error.says("too many requests") => {
-                self.lock()
-                    .add(waiting.sent_at, now.saturating_add(RETRY_INTERVAL));
-            }
+            silence.add_tick(sent_at, now.saturating_add(RETRY_INTERVAL));
+            silence.has_missed_reply = true;
+        } else if !C::IS_STREAM {
             // A member whose database is blocked still passes keep-alives on to the leader.
-            _ if C::IS_STREAM => self.lock().skip_until(now),
-            _ => self.lock().on_reply(now),
+            silence.on_reply(sent_at, now);
         }
         reply
+    }
+
+    /// Waits while the member has a read that was given up. A further one would get its reply no
+    /// sooner, and add to the member's backlog.
+    async fn wait_for_earlier_read(&self, due: Option<Instant>) {
+        let mut dropped = match &self.lock().late_reply {
+            Some(late) if late.is_ordered => late.dropped.subscribe(),
+            _ => return,
+        };
+
+        let since = self.runtime.now();
+        tokio::select! {
+            _ = timeout(MAX_WAIT_FOR_READ, dropped.changed()) => {}
+            never = self.count_silence(since, due) => match never {},
+        }
+    }
+
+    /// Adds to the silence for as long as a request waits.
+    async fn count_silence(&self, sent_at: Instant, due: Option<Instant>) -> Infallible {
+        let mut now = sent_at;
+
+        loop {
+            let tick = now.saturating_add(TICK);
+            let wake_at = match due {
+                Some(due) if due > now => due.min(tick),
+                _ => tick,
+            };
+            self.runtime.sleep_until(wake_at).await;
+
+            now = self.runtime.now();
+            let mut silence = self.lock();
+            silence.add_tick(sent_at, now);
+            silence.has_missed_reply |= due.is_some_and(|due| now >= due);
+        }
+    }
+
+    /// Lets a task wait for the reply to a request that was given up, unless one does so already.
+    /// Without that, a member whose replies are all late would look dead.
+    fn await_late_reply<C: Call>(&self, reply: ReplyFuture<C>, sent_at: Instant) {
+        let Ok(handle) = Handle::try_current() else {
+            return;
+        };
+        let Some(mut dropped) = self.lock().begin_late_reply(C::IS_ORDERED) else {
+            return;
+        };
+
+        let runtime = self.runtime.clone();
+        let silence = Arc::downgrade(&self.silence);
+        Executor(handle).execute(Box::pin(async move {
+            let reply = tokio::select! {
+                reply = reply => reply.map_err(TryError::from),
+                _ = dropped.changed() => return,
+            };
+            let Some(silence) = silence.upgrade() else {
+                return;
+            };
+
+            let mut silence = silence.lock().unwrap_or_else(PoisonError::into_inner);
+            silence.late_reply = None;
+            if is_usable(&reply) {
+                silence.on_reply(sent_at, runtime.now());
+            }
+        }));
     }
 
     pub(super) async fn watch(&self, key: Vec<u8>, token: AuthToken) -> Result<Watch, TryError> {
@@ -155,20 +264,24 @@ impl Connection {
         self.is_retired.load(Ordering::Relaxed)
     }
 
-    /// Returns for how long requests have waited in vain since the last usable reply.
-    pub(super) fn silence(&self) -> Duration {
-        self.lock().total
+    /// Whether requests have waited for this long since the last usable reply, and one of them has
+    /// missed its reply.
+    pub(super) fn is_silent_for(&self, time: Duration) -> bool {
+        let silence = self.lock();
+        silence.has_missed_reply && silence.total >= time
     }
 
-    /// Whether a request has got a usable reply since the last [`reset`](Self::reset).
-    pub(super) fn has_had_reply(&self) -> bool {
-        self.lock().has_had_reply
+    /// Returns the best reply since the last [`reset`](Self::reset).
+    pub(super) fn replied(&self) -> Replied {
+        self.lock().replied
     }
 
     /// Forgets the replies and the silence so far.
     pub(super) fn reset(&self) {
-        *self.lock() = Silence {
+        let mut silence = self.lock();
+        *silence = Silence {
             counted_until: self.runtime.now(),
+            late_reply: silence.late_reply.take(),
             ..Silence::default()
         };
     }
@@ -179,28 +292,67 @@ impl Connection {
 }
 
 impl Silence {
-    fn add(&mut self, from: Instant, until: Instant) {
-        self.total += until.saturating_since(from.max(self.counted_until));
-        self.skip_until(until);
-    }
-
-    fn skip_until(&mut self, until: Instant) {
+    /// Counts the time that a request has waited until then, but one [`TICK`] at most.
+    fn add_tick(&mut self, sent_at: Instant, until: Instant) {
+        let uncounted = until.saturating_since(sent_at.max(self.counted_until));
+        self.total += uncounted.min(TICK);
         self.counted_until = self.counted_until.max(until);
     }
 
-    fn on_reply(&mut self, now: Instant) {
+    /// Returns a channel that is closed by the next usable reply, or with the connection. `None` if
+    /// a task has one already. A read takes the place of a write, which an election may have lost.
+    fn begin_late_reply(&mut self, is_ordered: bool) -> Option<watch::Receiver<()>> {
+        if let Some(earlier) = &self.late_reply
+            && (earlier.is_ordered || !is_ordered)
+        {
+            return None;
+        }
+
+        let (dropped, receiver) = watch::channel(());
+        self.late_reply = Some(LateReply {
+            dropped,
+            is_ordered,
+        });
+        Some(receiver)
+    }
+
+    fn on_reply(&mut self, sent_at: Instant, now: Instant) {
+        let replied = if now.saturating_since(sent_at) < MAX_SILENCE {
+            Replied::InTime
+        } else {
+            Replied::Late
+        };
+
         *self = Self {
-            total: Duration::ZERO,
             counted_until: now,
-            has_had_reply: true,
+            replied: replied.max(self.replied),
+            ..Self::default()
         };
     }
 }
 
-impl Drop for Waiting<'_> {
+impl<C: Call> Drop for Waiting<'_, C> {
     fn drop(&mut self) {
-        let now = self.connection.runtime.now();
-        self.connection.lock().add(self.sent_at, now);
+        let Some(reply) = self.reply.take() else {
+            return;
+        };
+
+        let mut silence = self.connection.lock();
+        silence.add_tick(self.sent_at, self.connection.runtime.now());
+        silence.has_missed_reply = true;
+        drop(silence);
+
+        if !C::IS_STREAM {
+            self.connection.await_late_reply::<C>(reply, self.sent_at);
+        }
+    }
+}
+
+/// Whether a reply shows that another connection would do no better.
+fn is_usable<T>(reply: &Result<T, TryError>) -> bool {
+    match reply {
+        Ok(_) => true,
+        Err(error) => error.is_final() || error.is_overload(),
     }
 }
 
@@ -221,6 +373,13 @@ impl tower_service::Service<Uri> for SingleSocket {
         ready(Ok(TokioIo::new(stream)))
     }
 }
+
+/// After how much silence a connection is first replaced. One call with the default timeout takes
+/// longer, so the next call gets a new connection.
+pub(super) const MAX_SILENCE: Duration = Duration::from_millis(1_500);
+
+/// How long a read waits for an earlier one. Behind a proxy, that one may be at another member.
+const MAX_WAIT_FOR_READ: Duration = Duration::from_secs(2);
 
 /// How often a connection with requests in flight is tested, and how long the reply may take.
 /// Without that, a watch at a member whose machine has disappeared ends after many minutes only.

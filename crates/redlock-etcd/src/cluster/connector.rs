@@ -16,6 +16,7 @@ use tonic::transport::Endpoint;
 
 use super::connection::Connection;
 use super::error::connect_cause;
+use super::time::sleep_while_running;
 use crate::tls::Tls;
 
 /// Connects to one member.
@@ -23,7 +24,7 @@ pub(super) struct Connector {
     runtime: Tokio,
     endpoint: Endpoint,
     tls: Arc<Tls>,
-    resolver: Resolver,
+    resolver: Arc<Resolver>,
     progress: Mutex<Progress>,
 }
 
@@ -40,7 +41,19 @@ impl Connector {
             runtime,
             endpoint,
             tls,
-            resolver: Resolver::default(),
+            resolver: Arc::default(),
+            progress: Mutex::default(),
+        }
+    }
+
+    /// Makes a connector for another runtime. It shares the answers of DNS, but goes through the
+    /// addresses by itself.
+    pub(super) fn for_runtime(&self) -> Self {
+        Self {
+            runtime: self.runtime.clone(),
+            endpoint: self.endpoint.clone(),
+            tls: Arc::clone(&self.tls),
+            resolver: Arc::clone(&self.resolver),
             progress: Mutex::default(),
         }
     }
@@ -63,9 +76,11 @@ impl Connector {
 
         let endpoint = self.tls.apply(self.name(), self.endpoint.clone()).await?;
         let open = Connection::open(&self.runtime, self.name(), endpoint, stream, dns_failure);
-        timeout(limit, open)
-            .await
-            .map_err(|_| Problem::NoReply.cause())?
+        tokio::select! {
+            biased;
+            opened = open => opened,
+            () = sleep_while_running(limit) => Err(Problem::NoReply.cause()),
+        }
     }
 
     /// Looks up the host, and connects to one of its addresses. If these are from an earlier

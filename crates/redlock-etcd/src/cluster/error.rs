@@ -1,6 +1,7 @@
 //! Finds out what the error of a request means.
 
 use std::error::Error;
+use std::io;
 
 use redlock_driver::{Cause, CauseKind, io_cause};
 use tonic::{Code, ConnectError, Status};
@@ -51,8 +52,13 @@ impl CallError {
         }
     }
 
-    pub(super) fn timeout() -> Self {
+    pub(crate) fn timeout() -> Self {
         Self::transient(Cause::new(CauseKind::Timeout))
+    }
+
+    /// Whether the call has run out of time, and no other cause is known.
+    pub(crate) fn is_silence(&self) -> bool {
+        *self == Self::timeout()
     }
 
     /// Whether the text of the server contains these words.
@@ -93,6 +99,11 @@ impl TryError {
     /// Whether the text of the server contains these words.
     pub(super) fn says(&self, words: &str) -> bool {
         has_words(&self.cause, words)
+    }
+
+    /// Whether the member refuses requests because it is behind.
+    pub(super) fn is_overload(&self) -> bool {
+        self.says("too many requests")
     }
 
     /// Whether the member has replied this error.
@@ -153,12 +164,24 @@ pub(super) fn connect_cause(error: &(dyn Error + 'static)) -> Cause {
         return cause;
     }
 
-    let kind = if is_refusal(error) {
-        CauseKind::Rejected
-    } else {
-        CauseKind::Unreachable
+    let kind = match innermost(error).downcast_ref().map(io::Error::kind) {
+        // The server was reached, but there was no agreement on TLS.
+        Some(io::ErrorKind::InvalidData) => CauseKind::Rejected,
+        Some(io::ErrorKind::ConnectionReset) => CauseKind::Disconnected,
+        _ => CauseKind::Unreachable,
     };
     Cause::with_detail(kind, innermost(error).to_string())
+}
+
+/// Returns why a handshake has failed. The peer has accepted the connection, so it is reachable: a
+/// balancer closes connections in this way while its member restarts.
+pub(super) fn handshake_cause(cause: Cause) -> Cause {
+    match (cause.kind(), cause.detail()) {
+        (CauseKind::Unreachable, Some(detail)) => {
+            Cause::with_detail(CauseKind::Disconnected, detail)
+        }
+        _ => cause,
+    }
 }
 
 /// Returns what a request has done to which etcd has replied with this error.
@@ -226,12 +249,6 @@ fn connect_error(status: &Status) -> Option<&(dyn Error + 'static)> {
         source = error.source();
     }
     None
-}
-
-/// Whether the server was reached, but there was no agreement on TLS.
-fn is_refusal(error: &(dyn Error + 'static)) -> bool {
-    let io = innermost(error).downcast_ref::<std::io::Error>();
-    io.is_some_and(|io| io.kind() == std::io::ErrorKind::InvalidData)
 }
 
 fn innermost<'a>(mut error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
@@ -314,8 +331,8 @@ mod tests {
     #[test]
     fn broken_connection_leaves_the_effect_unknown() {
         let mut status = Status::new(Code::Unavailable, "broken pipe");
-        status.set_source(std::sync::Arc::new(std::io::Error::from(
-            std::io::ErrorKind::BrokenPipe,
+        status.set_source(std::sync::Arc::new(io::Error::from(
+            io::ErrorKind::BrokenPipe,
         )));
         let error = TryError::from(status);
         assert_eq!(
@@ -326,7 +343,7 @@ mod tests {
 
     #[test]
     fn request_without_a_connection_was_not_sent() {
-        let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
+        let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
         let error = TryError::from(Status::from_error(ConnectError(refused.into()).into()));
         assert_eq!(
             (error.effect, error.cause.kind()),

@@ -160,7 +160,7 @@ async fn log_in(
         return Ok(None);
     };
 
-    match connection.call(request, None).await {
+    match connection.call(request, None, None).await {
         Ok(reply) => Ok(reply.token.parse().ok()),
         Err(error) if error.says("authentication is not enabled") => Ok(None),
         Err(error) => Err(error),

@@ -1,37 +1,43 @@
-//! Keeps the connection to one member, and replaces it if it is closed or gives no replies.
+//! Keeps a connection to one member for each runtime, and replaces it if it is closed or gives no
+//! replies.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hyper::rt::Executor as _;
 use redlock_driver::{Cause, CauseKind, ConnectStep, Problem};
 use tokio::runtime::{Handle, Id};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
-use super::connection::Connection;
+use super::connection::{Connection, MAX_SILENCE, Replied};
 use super::connector::Connector;
 use super::error::TryError;
 use super::executor::Executor;
+use super::time::jittered;
 
 /// One address of the node.
 ///
 /// tonic can also balance one channel over several members. It then goes on sending requests to a
 /// member that is down.
 pub(super) struct Member {
-    connector: Arc<Connector>,
+    connector: Connector,
+    /// By the runtime that has their tasks, because a caller cannot rely on another one to run.
     /// `None` when the member is closed.
-    state: Mutex<Option<State>>,
+    states: Mutex<Option<HashMap<Id, State>>>,
 }
 
-#[derive(Default)]
 struct State {
-    /// The runtime that has the tasks of the connection and the dial.
-    runtime: Option<Id>,
+    connector: Arc<Connector>,
+    /// A task has the receiver, so this is closed when the runtime stops.
+    running: oneshot::Sender<()>,
     /// A silent connection stays until a new one is open, because it may work again.
     connection: Option<Arc<Connection>>,
     dial: Option<Dial>,
-    /// How many connections and dials in a row were silent.
+    /// How many connections and dials were silent since the last reply that was in time.
     silent: u32,
+    /// After how much silence the connection is replaced.
+    max_silence: Duration,
 }
 
 /// The result of a task that connects. The task outlasts requests, and ends with its last receiver.
@@ -45,8 +51,8 @@ enum Next {
 impl Member {
     pub(super) fn new(connector: Connector) -> Self {
         Self {
-            connector: Arc::new(connector),
-            state: Mutex::new(Some(State::default())),
+            connector,
+            states: Mutex::new(Some(HashMap::new())),
         }
     }
 
@@ -54,9 +60,10 @@ impl Member {
         self.connector.name()
     }
 
-    /// Returns the step of connecting that is under way.
+    /// Returns the step of connecting that is under way on this runtime.
     pub(super) fn step(&self) -> Option<ConnectStep> {
-        self.connector.step()
+        let runtime = Handle::try_current().ok()?;
+        self.lock().as_ref()?.get(&runtime.id())?.connector.step()
     }
 
     /// Begins to connect, unless there is a usable connection.
@@ -80,25 +87,23 @@ impl Member {
         }
     }
 
-    /// Closes the connection as soon as the last request in flight has a reply.
+    /// Closes each connection as soon as its last request in flight has a reply.
     pub(super) fn close(&self) {
-        // The connection is dropped outside the lock.
-        let state = self.lock().take();
-        drop(state);
+        // The connections are dropped outside the lock.
+        let states = self.lock().take();
+        drop(states);
     }
 
     /// Starts a dial if one is due, and returns what a request is to do.
     fn next(&self) -> Result<Next, TryError> {
         let runtime = Handle::try_current().map_err(|_| closed())?;
         let mut guard = self.lock();
-        let state = guard.as_mut().ok_or_else(closed)?;
+        let states = guard.as_mut().ok_or_else(closed)?;
 
-        if state.runtime != Some(runtime.id()) {
-            *state = State {
-                runtime: Some(runtime.id()),
-                ..State::default()
-            };
-        }
+        states.retain(|_, state| !state.running.is_closed());
+        let new = || State::new(self.connector.for_runtime(), &runtime);
+        let state = states.entry(runtime.id()).or_insert_with(new);
+
         state.end_dial();
         if let Some(dial) = &state.dial {
             return Ok(Next::WaitFor(dial.clone()));
@@ -110,10 +115,10 @@ impl Member {
         let (sender, dial) = watch::channel(None);
         state.dial = Some(dial.clone());
         // Handshakes take several round trips, and cost the member more than a request.
-        let limit = 2 * state.max_silence();
+        let limit = 2 * state.max_silence;
+        let connector = Arc::clone(&state.connector);
         drop(guard);
 
-        let connector = Arc::clone(&self.connector);
         Executor(runtime).execute(Box::pin(async move {
             tokio::select! {
                 result = connector.connect(limit) => {
@@ -125,15 +130,34 @@ impl Member {
         Ok(Next::WaitFor(dial))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<State>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Option<HashMap<Id, State>>> {
+        self.states.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl State {
-    /// Takes the result of the dial, if it has one.
+    fn new(connector: Connector, runtime: &Handle) -> Self {
+        let (running, dropped) = oneshot::channel();
+        runtime.spawn(dropped);
+
+        Self {
+            connector: Arc::new(connector),
+            running,
+            connection: None,
+            dial: None,
+            silent: 0,
+            max_silence: MAX_SILENCE,
+        }
+    }
+
+    /// Takes the result of the dial, if it has one. Otherwise gives it up if the old connection has
+    /// replied meanwhile.
     fn end_dial(&mut self) {
         let Some(result) = self.dial.as_ref().and_then(|dial| dial.borrow().clone()) else {
+            let old = self.connection.as_ref();
+            if old.is_some_and(|old| old.replied() != Replied::Never) {
+                self.dial = None;
+            }
             return;
         };
 
@@ -148,15 +172,17 @@ impl State {
     /// Returns the connection, unless a dial is due.
     fn review_connection(&mut self) -> Option<Arc<Connection>> {
         let connection = self.connection.clone()?;
-        if connection.has_had_reply() {
+        // If a late reply ended the backoff, a slow member would get a connection for each call.
+        if connection.replied() == Replied::InTime {
             self.silent = 0;
+            self.max_silence = MAX_SILENCE;
         }
 
         if connection.is_retired() {
             self.connection = None;
             return None;
         }
-        if connection.silence() >= self.max_silence() {
+        if connection.is_silent_for(self.max_silence) {
             // If the dial fails, requests use this connection again.
             connection.reset();
             self.on_silent();
@@ -165,14 +191,11 @@ impl State {
         Some(connection)
     }
 
+    /// Doubles the time until the next dial, because handshakes would keep an overloaded member
+    /// overloaded.
     fn on_silent(&mut self) {
         self.silent = MAX_DOUBLINGS.min(self.silent + 1);
-    }
-
-    /// Returns after how much silence a connection is replaced. The time doubles, because
-    /// handshakes would keep an overloaded member overloaded.
-    fn max_silence(&self) -> Duration {
-        MAX_SILENCE * (1 << self.silent)
+        self.max_silence = jittered(MAX_SILENCE * (1 << self.silent));
     }
 }
 
@@ -180,7 +203,5 @@ const fn closed() -> TryError {
     TryError::refused(Cause::new(CauseKind::Closed))
 }
 
-/// One call with the default timeout takes longer, so the next call gets a new connection.
-const MAX_SILENCE: Duration = Duration::from_millis(1_500);
-/// How often that time is doubled while the silence lasts, which gives 12 s at most.
+/// How often [`MAX_SILENCE`] is doubled while the silence lasts, which gives 12 s at most.
 const MAX_DOUBLINGS: u32 = 3;

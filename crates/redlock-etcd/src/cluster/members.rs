@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use redlock_driver::{Cause, CauseKind, Instant, Problem, Runtime as _};
+use redlock_driver::{Cause, CauseKind, ConnectStep, Instant, Problem, Runtime as _};
 use redlock_tokio::Tokio;
 use tonic::transport::Endpoint;
 
 use super::choice::{Choice, majority};
 use super::connection::Connection;
 use super::connector::Connector;
+use super::deadline::Deadline;
 use super::error::TryError;
 use super::member::Member;
 use super::schedule::reply_timeout;
@@ -29,7 +30,7 @@ pub(super) struct Members {
 #[derive(Clone, Copy)]
 pub(super) struct Target {
     pub(super) member: usize,
-    pub(super) end: Instant,
+    pub(super) deadline: Deadline,
     /// The other members have had time to reply to the request. Only then can a client that was
     /// idle know that its cluster is still gone.
     pub(super) were_others_asked: bool,
@@ -37,10 +38,10 @@ pub(super) struct Target {
 
 impl Target {
     /// Makes the target of a request that goes to no other member.
-    pub(super) const fn only(member: usize, end: Instant) -> Self {
+    pub(super) fn only(member: usize, end: Instant) -> Self {
         Self {
             member,
-            end,
+            deadline: end.into(),
             were_others_asked: false,
         }
     }
@@ -81,7 +82,10 @@ impl Members {
         token: &AuthToken,
     ) -> Result<C::Reply, TryError> {
         let send = |connection: Arc<Connection>| async move {
-            let reply = connection.call(request.clone(), token.clone()).await?;
+            let deadline = Some(target.deadline);
+            let reply = connection
+                .call(request.clone(), token.clone(), deadline)
+                .await?;
 
             // Behind a proxy, the cluster can change while the connection stays.
             if let Some(id) = C::cluster_id(&reply) {
@@ -127,15 +131,18 @@ impl Members {
 
     /// If all members are being connected to, adds the furthest step of that to a timeout.
     pub(super) fn explain(&self, cause: Cause) -> Cause {
-        if cause.kind() != CauseKind::Timeout {
-            return cause;
+        match self.connect_step() {
+            Some(step) if cause.kind() == CauseKind::Timeout => {
+                Problem::StillConnecting.cause().waiting_for(Some(step))
+            }
+            _ => cause,
         }
+    }
 
+    /// Returns the furthest step of connecting, if all members are being connected to.
+    pub(super) fn connect_step(&self) -> Option<ConnectStep> {
         let steps: Option<Vec<_>> = self.all.iter().map(Member::step).collect();
-        match steps.into_iter().flatten().max() {
-            Some(step) => Problem::StillConnecting.cause().waiting_for(Some(step)),
-            None => cause,
-        }
+        steps?.into_iter().max()
     }
 
     /// Returns the connection to a member, unless it leads to another cluster. Errors of etcd name
@@ -153,7 +160,7 @@ impl Members {
 
         let may_be_outnumbered = self.len() > 2;
         if may_be_outnumbered && !self.choice().is_made() {
-            self.choose(target.end).await?;
+            self.choose(target.deadline.end).await?;
         }
         self.check_id(id, &connection, target)
             .map_err(TryError::not_sent)?;

@@ -7,12 +7,14 @@ mod auth;
 mod choice;
 mod connection;
 mod connector;
+mod deadline;
 mod error;
 mod executor;
 mod logins;
 mod member;
 mod members;
 mod schedule;
+mod time;
 mod tries;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -28,11 +30,13 @@ use tonic::transport::Endpoint;
 
 pub(crate) use self::auth::Auth;
 use self::connection::Connection;
+pub(crate) use self::deadline::Deadline;
 pub(crate) use self::error::CallError;
 use self::error::TryError;
 use self::logins::PROBE_INTERVAL;
 use self::members::{Members, Target};
 use self::schedule::{Schedule, reply_timeout};
+pub(crate) use self::time::jittered;
 pub(crate) use self::tries::Tries;
 use crate::api::{AuthToken, Call, KeepsKeys, StatusRequest, Watch};
 use crate::tls::Tls;
@@ -78,6 +82,14 @@ impl Cluster {
         self.runtime.now().saturating_add(time)
     }
 
+    /// Returns the deadline of a call for which no caller waits, and which may take this long.
+    pub(crate) fn in_background(&self, time: Duration) -> Deadline {
+        Deadline {
+            due: self.runtime.now(),
+            end: self.after(time),
+        }
+    }
+
     /// Returns the output of a future, or `None` if `end` comes first.
     pub(crate) async fn until<T>(
         &self,
@@ -115,7 +127,7 @@ impl Cluster {
 
     /// Watches a key at the member that has replied last.
     pub(crate) async fn watch(&self, key: &[u8], end: Instant) -> Result<Watch, CallError> {
-        let token = &self.token(end).await?;
+        let token = &self.token(end.into()).await?;
 
         let target = Target::only(self.current.load(Ordering::Relaxed), end);
         let watch = |connection: Arc<Connection>| async move {
@@ -130,7 +142,7 @@ impl Cluster {
         request: &C,
         end: Instant,
     ) -> Result<Vec<(String, Result<C::Reply, CallError>)>, CallError> {
-        let token = &self.token(end).await?;
+        let token = &self.token(end.into()).await?;
 
         let calls = (0..self.members.len()).map(|member| async move {
             let call = self.call_member(member, request, token, end);
@@ -157,7 +169,7 @@ impl Cluster {
             // A token expires at each member that gets no requests.
             (Err(error), Some(auth)) if error.is_about_token() => {
                 auth.forget(token);
-                let new_token = self.token(end).await?;
+                let new_token = self.token(end.into()).await?;
                 Ok(self.members.call(target, request, &new_token).await?)
             }
             (reply, _) => reply,
@@ -168,15 +180,15 @@ impl Cluster {
     pub(crate) async fn call<C: KeepsKeys>(
         &self,
         request: &C,
-        end: Instant,
+        deadline: impl Into<Deadline>,
     ) -> Result<C::Reply, CallError> {
-        self.change(request, &mut Tries::default(), end).await
+        self.change(request, &mut Tries::default(), deadline).await
     }
 
-    /// Sends a request, and returns the reply. Fails at `end`.
+    /// Sends a request, and returns the reply. Fails at the deadline.
     ///
     /// The request goes to one member after the other until one replies. So it must be a request
-    /// that may be executed several times, and also after `end`.
+    /// that may be executed several times, and also after the deadline.
     ///
     /// It starts over with a new token if etcd refuses the old one, but only once, and whenever a
     /// token gets no replies for too long.
@@ -184,14 +196,16 @@ impl Cluster {
         &self,
         request: &C,
         tries: &mut Tries,
-        end: Instant,
+        deadline: impl Into<Deadline>,
     ) -> Result<C::Reply, CallError> {
+        let deadline = deadline.into();
+        let start = self.runtime.now();
         let mut is_repeated = false;
 
         loop {
-            let token = self.token(end).await?;
+            let token = self.token(deadline).await?;
             let send = |target| self.members.call(target, request, &token);
-            let reply = self.ask_members(send, C::IS_WRITE, C::is_no, tries, end);
+            let reply = self.ask_members(send, C::IS_WRITE, C::is_no, tries, deadline);
             let Some(auth) = &self.auth else {
                 return reply.await;
             };
@@ -199,9 +213,9 @@ impl Cluster {
             // After the restore of a backup, requests with an older token get no reply at all. If
             // etcd has authentication disabled, `token` is `None`, and there is none to replace.
             let replaced = async {
-                let interval = reply_timeout(self.runtime.now(), end);
+                let interval = reply_timeout(self.runtime.now(), deadline.end);
                 auth.silence(&token, &self.runtime, interval).await;
-                Box::pin(self.log_in(auth, Some(&token), end)).await
+                Box::pin(self.log_in(auth, Some(&token), deadline)).await
             };
             let reply = tokio::select! {
                 biased;
@@ -228,7 +242,7 @@ impl Cluster {
                 // Nor does a keep-alive, the only call on a stream: etcd does not check its token.
                 reply if C::IS_STREAM => return reply,
                 reply => {
-                    auth.on_reply();
+                    auth.on_reply(self.runtime.now().saturating_since(start));
                     return reply;
                 }
             }
@@ -236,13 +250,13 @@ impl Cluster {
     }
 
     /// Returns the token for a request, and logs in if there is none.
-    async fn token(&self, end: Instant) -> Result<AuthToken, CallError> {
+    async fn token(&self, deadline: Deadline) -> Result<AuthToken, CallError> {
         let Some(auth) = &self.auth else {
             return Ok(None);
         };
         match auth.token(None) {
             Some(token) => Ok(token),
-            None => Box::pin(self.log_in(auth, None, end)).await,
+            None => Box::pin(self.log_in(auth, None, deadline)).await,
         }
     }
 
@@ -254,12 +268,12 @@ impl Cluster {
         &self,
         auth: &Auth,
         silent: Option<&AuthToken>,
-        end: Instant,
+        deadline: Deadline,
     ) -> Result<AuthToken, CallError> {
         // One caller logs in at a time. That one may have a later deadline, so the wait for it is
         // limited to ours.
         let _turn = self
-            .until(end, auth.turn.acquire())
+            .until(deadline.end, auth.turn.acquire())
             .await
             .ok_or_else(CallError::timeout)?;
 
@@ -276,7 +290,7 @@ impl Cluster {
         let is_write = false;
         let is_no: fn(&AuthToken) -> bool = |_| false;
         let token = self
-            .ask_members(send, is_write, is_no, &mut Tries::default(), end)
+            .ask_members(send, is_write, is_no, &mut Tries::default(), deadline)
             .await?;
         auth.on_login(token.clone());
         Ok(token)
@@ -297,7 +311,7 @@ impl Cluster {
                 // This cheap request tells a busy member from a frozen one. Some versions refuse it
                 // without a token, which also shows that the member runs.
                 let no_token = None;
-                let status = connection.call(StatusRequest {}, no_token).await;
+                let status = connection.call(StatusRequest {}, no_token, None).await;
                 if let Err(error) = status
                     && error.is_about_member()
                 {
@@ -326,18 +340,24 @@ impl Cluster {
         is_write: bool,
         is_no: fn(&T) -> bool,
         tries: &mut Tries,
-        mut end: Instant,
+        deadline: Deadline,
     ) -> Result<T, CallError> {
         let first = self.current.load(Ordering::Relaxed);
         let start = self.runtime.now();
-        let latency = *self.latency(is_write);
+        let latency = self.expected_latency(is_write);
+        let mut end = deadline.next_after(start);
         let others_asked_at = start.saturating_add(2 * reply_timeout(start, end));
-        let mut schedule = Schedule::new(self.members.len(), first, latency, start, end);
+        let mut schedule = Schedule::new(self.members.len(), first, latency, start, deadline);
         let mut replies = FuturesUnordered::new();
         let mut refusal = None;
 
         while refusal.is_none() || !replies.is_empty() {
             let now = self.runtime.now();
+
+            // A call becomes overdue only by silence. Its caller must learn of any other cause.
+            if now >= end && refusal.is_none() && self.may_reply_late(&schedule) {
+                end = deadline.end;
+            }
             if now >= end {
                 break;
             }
@@ -352,7 +372,7 @@ impl Cluster {
                     let sent = tries.begin();
                     let call = send(Target {
                         member,
-                        end,
+                        deadline,
                         were_others_asked: now >= others_asked_at,
                     });
                     replies.push(async move { (member, sent, now, call.await) });
@@ -387,20 +407,37 @@ impl Cluster {
                         tries.rule_out(sent);
                     }
 
-                    let error = CallError::from(error);
-                    if error.is_final {
-                        return refusal.ok_or(error);
+                    if error.is_final() {
+                        return refusal.ok_or_else(|| error.into());
                     }
-                    schedule.on_error(member, error.cause, self.runtime.now());
+
+                    let now = self.runtime.now();
+                    if error.is_overload() {
+                        schedule.on_overload(member, error.into_cause(), now);
+                    } else {
+                        schedule.on_error(member, error.into_cause(), now);
+                    }
                 }
             }
         }
 
         // The member may be frozen, so the next call must reach the others within its time.
-        if refusal.is_none() {
-            *self.latency(is_write) /= 2;
+        if refusal.is_none() && !schedule.has_asked_majority() {
+            *self.latency(false) /= 2;
+            *self.latency(true) /= 2;
         }
         refusal.ok_or_else(|| CallError::transient(self.members.explain(schedule.into_cause())))
+    }
+
+    fn may_reply_late(&self, schedule: &Schedule) -> bool {
+        schedule.has_silent_member() && self.members.connect_step().is_none()
+    }
+
+    /// Returns how long a reply may take. The last write may be long ago, and is no faster than a
+    /// read.
+    fn expected_latency(&self, is_write: bool) -> Duration {
+        let read = *self.latency(false);
+        read.max(*self.latency(is_write))
     }
 
     fn latency(&self, is_write: bool) -> MutexGuard<'_, Duration> {

@@ -10,7 +10,7 @@ use redlock_tokio::Tokio;
 use tokio::sync::{Semaphore, watch};
 
 use super::steps::{Keys, Released};
-use crate::cluster::{CallError, Tries};
+use crate::cluster::{CallError, Deadline, Tries};
 
 /// The end of a lease.
 pub(crate) struct Release {
@@ -19,6 +19,14 @@ pub(crate) struct Release {
     pub(crate) holder: Option<Arc<HolderInfo>>,
     /// `None` to delete the keys.
     pub(crate) delayed: Option<DelayedRelease>,
+}
+
+/// What the delete has to do that follows an acquire which has stored nothing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CleanUp {
+    Nothing,
+    /// An earlier command may have stored the token. A read mostly shows that no write is needed.
+    ReadFirst,
 }
 
 /// The releases of one transport.
@@ -36,21 +44,18 @@ pub(crate) struct Releases {
 
 #[derive(Default)]
 struct State {
-    /// The tokens of the last acquires that were refused. A lease sends a delete after those too.
-    refused: VecDeque<Token>,
+    /// The tokens of the last acquires that have stored nothing. A lease sends a delete after those
+    /// too.
+    refused: VecDeque<(Token, CleanUp)>,
     /// For each key, a channel with one receiver for each release that is under way.
     under_way: BTreeMap<Arc<str>, watch::Sender<()>>,
 }
 
 impl State {
-    /// Forgets that the acquire of this token was refused, and returns whether it was.
-    fn take_refused(&mut self, token: Token) -> bool {
-        let Some(index) = self.refused.iter().position(|other| *other == token) else {
-            return false;
-        };
-
-        self.refused.remove(index);
-        true
+    /// Forgets that the acquire of this token has stored nothing. Returns `None` if it may have.
+    fn take_refused(&mut self, token: Token) -> Option<CleanUp> {
+        let index = self.refused.iter().position(|(other, _)| *other == token)?;
+        self.refused.remove(index).map(|(_, clean_up)| clean_up)
     }
 
     /// Marks a release of these keys as under way, until the receivers are dropped.
@@ -82,12 +87,16 @@ impl Releases {
         }
     }
 
-    /// Notes that an acquire has stored nothing, so that its delete reads first, and needs no
-    /// write.
-    pub(crate) fn on_refused(&self, token: Token) {
+    /// Notes that an acquire begins, which may store this token.
+    pub(crate) fn on_acquire(&self, token: Token) {
+        self.lock().refused.retain(|(other, _)| *other != token);
+    }
+
+    /// Notes that an acquire has stored nothing.
+    pub(crate) fn on_refused(&self, token: Token, clean_up: CleanUp) {
         let refused = &mut self.lock().refused;
         refused.truncate(MAX_REFUSED - 1);
-        refused.push_front(token);
+        refused.push_front((token, clean_up));
     }
 
     /// Resolves when the releases of these keys that are under way have ended.
@@ -118,8 +127,8 @@ impl Releases {
         // here and not in the future. A refused acquire has stored nothing, so no acquire needs to
         // wait for its release.
         let mut state = self.lock();
-        let was_refused = state.take_refused(release.token);
-        let under_way = if was_refused {
+        let clean_up = state.take_refused(release.token);
+        let under_way = if clean_up.is_some() {
             Vec::new()
         } else {
             state.begin_release(&keys)
@@ -127,8 +136,12 @@ impl Releases {
         drop(state);
 
         async move {
-            // After a refused acquire, a read mostly shows that no write is needed.
-            if was_refused && self.is_token_absent(&release, end).await {
+            let is_needless = match clean_up {
+                Some(CleanUp::Nothing) => true,
+                Some(CleanUp::ReadFirst) => self.is_token_absent(&release, end).await,
+                None => false,
+            };
+            if is_needless {
                 return Ok(false);
             }
 
@@ -142,7 +155,7 @@ impl Releases {
 
     /// Reads the keys, and returns whether it is certain that none has the token.
     async fn is_token_absent(&self, release: &Release, end: Instant) -> bool {
-        let Ok(found) = self.keys.read_all(&release.resources, end).await else {
+        let Ok(found) = self.keys.read_all(&release.resources, end.into()).await else {
             return false;
         };
 
@@ -160,7 +173,7 @@ impl Releases {
     /// starts a task that repeats the release, unless too many do so already.
     async fn write(self: Arc<Self>, release: Release, end: Instant) -> Result<bool, Fault> {
         let mut tries = Tries::default();
-        let error = match self.execute(&release, &mut tries, end).await {
+        let error = match self.execute(&release, &mut tries, end.into()).await {
             Ok(Released::Nothing) if tries.may_be_executed() => {
                 // The token is gone, but an earlier try without a reply may have deleted it.
                 // `false` would say that the lease was lost, so the outcome is reported as unknown,
@@ -190,13 +203,16 @@ impl Releases {
     /// Repeats a release until its result is final, or [`REPEAT_FOR`] is over.
     async fn repeat(&self, release: &Release, mut tries: Tries) {
         let after = |time| self.runtime.now().saturating_add(time);
-        let last = after(REPEAT_FOR);
+        let deadline = Deadline {
+            due: self.runtime.now(),
+            end: after(REPEAT_FOR),
+        };
         let _turn = self.sending.acquire().await;
 
-        while self.runtime.now() < last {
-            let end = after(REPEAT_INTERVAL);
-            match self.execute(release, &mut tries, end).await {
-                Err(error) if !error.is_final => self.runtime.sleep_until(end).await,
+        while self.runtime.now() < deadline.end {
+            let next = after(REPEAT_INTERVAL);
+            match self.execute(release, &mut tries, deadline).await {
+                Err(error) if !error.is_final => self.runtime.sleep_until(next).await,
                 _ => return,
             }
         }
@@ -207,7 +223,7 @@ impl Releases {
         &self,
         release: &Release,
         tries: &mut Tries,
-        end: Instant,
+        deadline: Deadline,
     ) -> Result<Released, CallError> {
         let keys = &release.resources;
         let holder = release.holder.as_deref();
@@ -215,12 +231,19 @@ impl Releases {
         let value = held.as_bytes();
 
         let Some(delayed) = release.delayed else {
-            return self.keys.delete(keys, value, tries, end).await;
+            return self.keys.delete(keys, value, tries, deadline).await;
         };
 
         let replacement = StoredValue::released(delayed.replacement, holder);
         self.keys
-            .release_later(keys, value, delayed, replacement.as_bytes(), tries, end)
+            .release_later(
+                keys,
+                value,
+                delayed,
+                replacement.as_bytes(),
+                tries,
+                deadline,
+            )
             .await
     }
 }
@@ -228,8 +251,7 @@ impl Releases {
 /// How long a release is repeated. A delete does not know the ttl of its key.
 const REPEAT_FOR: Duration = Duration::from_secs(300);
 
-/// The time for one repetition. A transport that was closed is noticed after this time at the
-/// latest.
+/// How often a release starts over while etcd refuses each new token of the user.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How many releases are kept for repetition, and how many of them are sent at a time.

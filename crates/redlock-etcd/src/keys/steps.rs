@@ -8,8 +8,7 @@
 //! Keys that were acquired together share that etcd lease, and revoking it deletes all of them. So
 //! each later step must name them all, as the commands of a lease do.
 //!
-//! `end` is the deadline of a step. `tries` records whether one of its writes may have been
-//! executed.
+//! `tries` records whether one of the writes of a step may have been executed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use redlock_driver::{Cause, CauseKind, DelayedRelease, Instant, Runtime as _, Ttl};
+use redlock_driver::{Cause, CauseKind, DelayedRelease, Runtime as _, Ttl};
 use tokio::sync::watch;
 
 use super::extensions::Extension;
@@ -26,7 +25,7 @@ use crate::api::{
     KeyValue, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest, ResponseHeader, TxnRequest,
     TxnResponse,
 };
-use crate::cluster::{CallError, Cluster, Tries};
+use crate::cluster::{CallError, Cluster, Deadline, Tries};
 
 /// The keys of all leases in one cluster.
 pub(crate) struct Keys {
@@ -75,10 +74,12 @@ impl Keys {
         ttl: Ttl,
         place: Option<&str>,
         tries: &mut Tries,
-        end: Instant,
+        deadline: Deadline,
     ) -> Result<Acquired, CallError> {
-        let lease = self.grant(ttl, end).await?;
-        let created = self.create(keys, value, lease, place, tries, end).await;
+        let lease = self.grant(ttl, deadline).await?;
+        let created = self
+            .create(keys, value, lease, place, tries, deadline)
+            .await;
         if !matches!(created, Ok(Acquired::At(_))) {
             // If the transaction is still on its way, it will find no lease and change nothing.
             self.revoke(lease);
@@ -95,7 +96,7 @@ impl Keys {
         lease: i64,
         place: Option<&str>,
         tries: &mut Tries,
-        end: Instant,
+        deadline: Deadline,
     ) -> Result<Acquired, CallError> {
         let mut put = transaction::put(
             keys.iter().map(|key| (key.as_bytes(), Condition::Free)),
@@ -104,7 +105,7 @@ impl Keys {
         );
         put.success.extend(place.map(transaction::also_delete));
 
-        let reply = self.change(&put, tries, end).await?;
+        let reply = self.change(&put, tries, deadline).await?;
         if reply.succeeded {
             return Ok(Acquired::At(revision(reply.header)));
         }
@@ -124,21 +125,24 @@ impl Keys {
     }
 
     /// Gives the keys a new lease if all have this value. Starts over if one changes between the
-    /// read and the write. Returns false if a key lacks the value, so that our lease is lost.
+    /// read and the write, unless it is overdue. Returns false if a key lacks the value, so that
+    /// our lease is lost.
     pub(crate) async fn extend(
         &self,
         keys: &[Arc<str>],
         value: &[u8],
         extension: &Extension,
         tries: &mut Tries,
-        end: Instant,
+        deadline: Deadline,
     ) -> Result<bool, CallError> {
         loop {
             // On a slow disk a read takes as long as a write, and three in a row may not fit into
             // the timeout.
             let demand = extension.demand();
-            let (read, granted) =
-                tokio::join!(self.read_own(keys, value, end), self.grant(demand.ttl, end));
+            let (read, granted) = tokio::join!(
+                self.read_own(keys, value, deadline),
+                self.grant(demand.ttl, deadline)
+            );
             let Ok(Some(old)) = read else {
                 if let Ok(unused) = granted {
                     self.revoke(unused);
@@ -149,14 +153,15 @@ impl Keys {
 
             // An extension that has begun after the grant may have written `old`. Even with the same
             // ttl, its caller counts on more time than this etcd lease has left.
-            if extension.demand() != demand {
+            if !extension.begin_write(demand) {
                 self.revoke(lease);
-                continue;
+            } else if self.replace(&old, value, lease, tries, deadline).await? {
+                return Ok(true);
             }
 
-            let is_replaced = self.replace(&old, value, lease, tries, end).await?;
-            if is_replaced {
-                return Ok(true);
+            // Later extensions could overtake this one again and again.
+            if self.cluster.runtime().now() >= deadline.due {
+                return Err(CallError::timeout());
             }
         }
     }
@@ -166,9 +171,9 @@ impl Keys {
         &self,
         keys: &[Arc<str>],
         value: &[u8],
-        end: Instant,
+        deadline: Deadline,
     ) -> Result<Option<Vec<KeyValue>>, CallError> {
-        let mut found = self.read_all(keys, end).await?;
+        let mut found = self.read_all(keys, deadline).await?;
         found.retain(|key| key.value == value);
         Ok((found.len() == keys.len()).then_some(found))
     }
@@ -183,10 +188,10 @@ impl Keys {
         release: DelayedRelease,
         replacement: &[u8],
         tries: &mut Tries,
-        end: Instant,
+        deadline: Deadline,
     ) -> Result<Released, CallError> {
         loop {
-            let mut old = self.read_all(keys, end).await?;
+            let mut old = self.read_all(keys, deadline).await?;
 
             // Keys with the replacement were released by an earlier try.
             let replaced = old.iter().filter(|old| old.value == replacement).count();
@@ -198,10 +203,13 @@ impl Keys {
 
             let Some(ttl) = release.ttl(self.cluster.runtime().now()) else {
                 // The minimum time is over.
-                return self.delete(keys, value, tries, end).await;
+                return self.delete(keys, value, tries, deadline).await;
             };
-            let lease = self.grant(ttl, end).await?;
-            if self.replace(&old, replacement, lease, tries, end).await? {
+            let lease = self.grant(ttl, deadline).await?;
+            if self
+                .replace(&old, replacement, lease, tries, deadline)
+                .await?
+            {
                 return Ok(released);
             }
         }
@@ -219,7 +227,7 @@ impl Keys {
         value: &[u8],
         lease: i64,
         tries: &mut Tries,
-        end: Instant,
+        deadline: Deadline,
     ) -> Result<bool, CallError> {
         let unchanged = old
             .iter()
@@ -228,7 +236,7 @@ impl Keys {
 
         // Only a reply shows which lease the keys have. Revoking that one would delete them, so
         // after an error both stay.
-        let reply = self.change(&put, tries, end).await?;
+        let reply = self.change(&put, tries, deadline).await?;
         let replaced = if reply.succeeded {
             old.len()
         } else {
@@ -256,16 +264,16 @@ impl Keys {
         keys: &[Arc<str>],
         value: &[u8],
         tries: &mut Tries,
-        end: Instant,
+        deadline: Deadline,
     ) -> Result<Released, CallError> {
         let mut delete = transaction::delete(keys.iter().map(|key| key.as_bytes()), value);
 
         loop {
             // Unlike `self.change`, this does not check the revision. A delete gives out no fencing
             // token, so it is safe after the restore of a backup too.
-            let reply = match self.cluster.change(&delete, tries, end).await {
+            let reply = match self.cluster.change(&delete, tries, deadline).await {
                 Err(error) if error.says("database space exceeded") => {
-                    return self.end_lease(keys, value, tries, end).await;
+                    return self.end_lease(keys, value, tries, deadline).await;
                 }
                 reply => reply?,
             };
@@ -291,9 +299,10 @@ impl Keys {
         keys: &[Arc<str>],
         value: &[u8],
         tries: &mut Tries,
-        end: Instant,
+        deadline: Deadline,
     ) -> Result<Released, CallError> {
-        let found = try_join_all(keys.iter().map(|key| self.read(key.as_bytes(), end))).await?;
+        let found =
+            try_join_all(keys.iter().map(|key| self.read(key.as_bytes(), deadline))).await?;
         let ours: Vec<_> = found
             .into_iter()
             .flatten()
@@ -302,7 +311,7 @@ impl Keys {
 
         for id in leases(&ours) {
             self.cluster
-                .change(&LeaseRevokeRequest { id }, tries, end)
+                .change(&LeaseRevokeRequest { id }, tries, deadline)
                 .await?;
         }
 
@@ -313,9 +322,9 @@ impl Keys {
     pub(crate) async fn first_taken(
         &self,
         keys: &[Arc<str>],
-        end: Instant,
+        deadline: Deadline,
     ) -> Result<Option<usize>, CallError> {
-        let existing = self.read_all(keys, end).await?;
+        let existing = self.read_all(keys, deadline).await?;
         Ok(existing.first().map(|found| index(keys, found)))
     }
 
@@ -323,14 +332,17 @@ impl Keys {
     pub(super) async fn read_all(
         &self,
         keys: &[Arc<str>],
-        end: Instant,
+        deadline: Deadline,
     ) -> Result<Vec<KeyValue>, CallError> {
         if let [key] = keys {
-            return self.read(key.as_bytes(), end).await.map(Vec::from_iter);
+            return self
+                .read(key.as_bytes(), deadline)
+                .await
+                .map(Vec::from_iter);
         }
 
         let read = transaction::read(keys.iter().map(|key| key.as_bytes()));
-        self.change(&read, &mut Tries::default(), end)
+        self.change(&read, &mut Tries::default(), deadline)
             .await
             .map(transaction::found)
     }
@@ -338,16 +350,16 @@ impl Keys {
     pub(crate) async fn read(
         &self,
         key: &[u8],
-        end: Instant,
+        deadline: Deadline,
     ) -> Result<Option<KeyValue>, CallError> {
         let before = self.revision.load(Ordering::Acquire);
-        let reply = self.cluster.call(&RangeRequest::of(key), end).await?;
+        let reply = self.cluster.call(&RangeRequest::of(key), deadline).await?;
         self.check_revision(before, reply.header)?;
         Ok(reply.kvs.into_iter().next())
     }
 
     /// Grants a lease. If this fails, no key can have it.
-    pub(crate) async fn grant(&self, ttl: Ttl, end: Instant) -> Result<i64, CallError> {
+    pub(crate) async fn grant(&self, ttl: Ttl, deadline: Deadline) -> Result<i64, CallError> {
         // Chosen here, so that the request can be repeated. 63 random bits are unique.
         let random = getrandom::u64().map_err(|_| {
             CallError::permanent(Cause::with_detail(
@@ -361,13 +373,16 @@ impl Keys {
         // Whole seconds, rounded up.
         let ttl = i64::try_from(ttl.as_millis().div_ceil(1_000)).unwrap_or(i64::MAX);
 
-        match self.cluster.call(&LeaseGrantRequest { ttl, id }, end).await {
+        let request = LeaseGrantRequest { ttl, id };
+        let mut tries = Tries::default();
+        match self.cluster.change(&request, &mut tries, deadline).await {
             Ok(_) => Ok(id),
             // The same request was executed before.
             Err(error) if error.says("lease already exists") => Ok(id),
             Err(error) => {
-                // etcd may have granted it all the same.
-                self.revoke(id);
+                if tries.may_be_executed() {
+                    self.revoke(id);
+                }
                 Err(error)
             }
         }
@@ -378,12 +393,12 @@ impl Keys {
         &self,
         transaction: &TxnRequest,
         tries: &mut Tries,
-        end: Instant,
+        deadline: Deadline,
     ) -> Result<TxnResponse, CallError> {
         let before = self.revision.load(Ordering::Acquire);
         let reply = self
             .cluster
-            .change(transaction, tries, end)
+            .change(transaction, tries, deadline)
             .await
             .map_err(name_the_limit)?;
 
@@ -424,12 +439,12 @@ impl Keys {
     fn revoke(&self, id: i64) {
         let cluster = Arc::clone(&self.cluster);
         let revoking = self.revoking.subscribe();
-        let end = cluster.runtime().now().saturating_add(REVOKE_TIMEOUT);
+        let deadline = cluster.in_background(REVOKE_TIMEOUT);
 
         // This fails only if the runtime stops.
         let _ = self.cluster.runtime().spawn(async move {
             let _ = cluster
-                .change(&LeaseRevokeRequest { id }, &mut Tries::default(), end)
+                .change(&LeaseRevokeRequest { id }, &mut Tries::default(), deadline)
                 .await;
             drop(revoking);
         });

@@ -34,8 +34,12 @@ fn extension() -> Extension {
 }
 
 impl Keys {
-    fn end(&self) -> Instant {
-        self.cluster.runtime().now().saturating_add(HANG_LIMIT)
+    fn end(&self) -> Deadline {
+        self.cluster
+            .runtime()
+            .now()
+            .saturating_add(HANG_LIMIT)
+            .into()
     }
 
     async fn ours(&self, key: &str) -> Option<KeyValue> {

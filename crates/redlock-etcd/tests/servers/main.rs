@@ -11,6 +11,7 @@ mod defaults;
 mod health;
 mod hold_at_least;
 mod holders;
+mod late;
 mod leader_changes;
 mod line;
 mod one_member;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 use std::{fs, thread};
 
-use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, unused_address, wait_until};
+use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, Relay, unused_address, wait_until};
 
 use crate::support::{
     Files, Finished, Running, call, find_and_end_a_stuck_job, node_options, redlock, run_script,
@@ -192,4 +192,25 @@ fn password_file_is_read_again_for_each_login() {
 
     job.finish().succeeded();
     assert_eq!(servers.ctl(&["get", "r"]), "");
+}
+
+#[test]
+fn jobs_outlast_a_balancer_that_has_no_backend() {
+    let servers = EtcdCluster::start(1);
+    let balancer = Relay::start(servers.urls()[0].replace("http://", ""));
+    let node = format!("--node=etcd://{}", balancer.address());
+
+    balancer.refuse(true);
+    let start = |number| {
+        let resource = format!("--resource=job:{number}");
+        Running::start(redlock().args(["run", &node, &resource, "--", "true"]))
+    };
+    let jobs: Vec<_> = (0..16).map(start).collect();
+    thread::sleep(Duration::from_secs(3));
+    balancer.refuse(false);
+
+    for mut job in jobs {
+        let finished = job.finish();
+        assert_eq!(finished.code, 0, "{}", finished.stderr);
+    }
 }

@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use redlock_etcd::{EtcdNode, KeyReader};
-use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, Relay};
-use redlock_tokio::Tokio;
+use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, Relay, unused_address};
+use redlock_tokio::{CauseKind, Manager, Tokio};
+use tokio::runtime::Builder;
 
+use crate::patient;
 use crate::relay::{GrpcRelay, NO_LEADER};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -71,4 +74,37 @@ async fn member_that_is_only_slow_gets_no_new_connection() {
     reader.read("r", HANG_LIMIT).await.unwrap();
 
     assert_eq!(relay.connections(), before);
+}
+
+#[test]
+fn each_runtime_keeps_its_connection_until_it_stops() {
+    let servers = EtcdCluster::start(1);
+    let relay = Relay::start(servers.urls()[0].replace("http://", ""));
+    let node = EtcdNode::new([relay.address()]);
+    let manager = Manager::single(node, patient().build().unwrap()).unwrap();
+    let new_runtime = || Builder::new_current_thread().enable_all().build().unwrap();
+
+    for expected in [4, 8] {
+        let runtimes = [(); 4].map(|()| new_runtime());
+        for runtime in runtimes.iter().cycle().take(12) {
+            let lock = manager.lock("r");
+            runtime.block_on(lock.run(async |_| ())).unwrap();
+        }
+        assert_eq!(relay.connections(), expected);
+    }
+}
+
+/// A balancer without a backend does that. `redlock run` repeats its attempt after this cause.
+#[tokio::test]
+async fn connection_that_is_closed_at_once_counts_as_broken() {
+    let balancer = Relay::start(unused_address());
+    balancer.refuse(true);
+
+    let reads = (0..30).map(async |_| {
+        let reader = EtcdNode::new([balancer.address()]).reader(&Tokio::default());
+        reader.unwrap().read("r", TIMEOUT).await.unwrap_err()
+    });
+    for cause in join_all(reads).await {
+        assert_ne!(cause.kind(), CauseKind::Unreachable, "{cause}");
+    }
 }
