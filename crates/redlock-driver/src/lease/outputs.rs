@@ -19,7 +19,7 @@ use super::parts::commands::LeaseCommand;
 use super::parts::completions::Operation;
 use super::state::LockedLease;
 use super::wait_task;
-use super::window::WaitingLease;
+use super::window::WindowWaiter;
 use crate::node::Node;
 use crate::request::{ReplySink, Request, RequestId, Role, SendOptions};
 use crate::runtime::{OnDrop, Runtime, TimerKey, TimerTarget, fork};
@@ -142,6 +142,7 @@ impl<R: Runtime> LeaseInner<R> {
         // deletes.
         let urgent = state.completions().is_abandoned() && !self.context().leases.is_closed();
         let now = state.now();
+        let lease = state.stage();
         drop(state);
 
         let options = SendOptions {
@@ -149,6 +150,7 @@ impl<R: Runtime> LeaseInner<R> {
             more_follows,
             urgent,
             reply_timeout: self.spec().operation_timeout(),
+            lease,
         };
         let sent = self.send_to_node(now, request, options);
 
@@ -333,7 +335,7 @@ impl<R: Runtime> ReplySink for LeaseInner<R> {
     }
 }
 
-impl<R: Runtime> WaitingLease for LeaseInner<R> {
+impl<R: Runtime> WindowWaiter for LeaseInner<R> {
     /// Leaves the attempt to the timer. So it is sent on the runtime of its caller, and after the
     /// renewals that are due.
     fn on_admitted(self: Arc<Self>) {
@@ -352,7 +354,18 @@ impl<R: Runtime> TimerTarget for LeaseInner<R> {
         let mut state = self.lock();
         state.timer_calls().on_deadline();
         let misses_replies = state.is_timeout_due(called_at) && state.commands().awaits_reply();
+        let missed_deadline = state.missed_deadline(called_at);
+        let mut grace = *state.grace();
         drop(state);
+
+        // If this process is late, the replies may only be unread.
+        if let Some(deadline) = missed_deadline
+            && let Some(later) = grace.postpone(called_at, deadline, &self.context().nodes)
+        {
+            *self.lock().grace() = grace;
+            self.set_deadline(later);
+            return;
+        }
 
         // The nodes handle their timeouts first, because they may know why a reply is missing.
         if misses_replies {

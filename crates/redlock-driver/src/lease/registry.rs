@@ -12,7 +12,7 @@ use super::observe::log::{self, LogScope};
 use super::observe::overload::OverloadReporter;
 use super::observe::refusals::Refusals;
 use super::observe::stats::Counters;
-use super::window::Windows;
+use super::window::{ReadSlot, Windows};
 use crate::node::Node;
 use crate::runtime::{EventQueue, Runtime, TimerDriver, TimerTarget, lock};
 use crate::wait::{Lines, RecentLeases};
@@ -28,6 +28,7 @@ pub(crate) struct Context<R> {
     pub(crate) refusals: Refusals,
     pub(crate) events: Arc<EventQueue>,
     pub(super) windows: Windows,
+    read_windows: Windows,
     pub(super) overload: OverloadReporter,
 }
 
@@ -78,8 +79,15 @@ impl<R: Runtime> Context<R> {
             refusals,
             events: Arc::default(),
             windows: Windows::new(),
+            read_windows: Windows::new(),
             overload: OverloadReporter::default(),
         }
+    }
+
+    /// Waits for room for a read of this key. Returns `None` if there is none within its timeout.
+    pub(crate) async fn admit_read(&self, key: &str, timeout: Duration) -> Option<ReadSlot<'_, R>> {
+        let window = self.read_windows.get(&self.nodes, key);
+        ReadSlot::enter(&self.runtime, window, timeout).await
     }
 
     /// Counts and logs an acquire that has failed while it waited for its *permit*: its turn among

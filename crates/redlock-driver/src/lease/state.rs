@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use redlock_core::{
     Command, CommandId, Error, Event, Fault, Instant, Intent, LeaseMachine, LeaseSpec, LeaseState,
-    LossReason, NodeId, Output, Reply, Ticket,
+    LossReason, NodeId, Output, Reply, Ticket, TimerKind,
 };
 
 use super::observe::histogram::Stopwatch;
@@ -32,9 +32,9 @@ use super::parts::timer_calls::TimerCalls;
 use super::parts::turn::LeaseTurn;
 use super::parts::wait_inbox::WaitInbox;
 use super::registry::Context;
-use super::window::{SlotEnd, WaitingLease};
-use crate::node::{Node, explain_timeouts};
-use crate::request::{Request, Role};
+use super::window::{SlotEnd, WindowWaiter};
+use crate::node::{Node, ReadGrace, explain_timeouts};
+use crate::request::{LeaseStage, Request, Role};
 use crate::runtime::{Runtime, WakeOnDrop};
 use crate::wait::{Advice, LastAttempt, Permit, RecentLeases, Start, Turn, Votes};
 
@@ -55,6 +55,9 @@ pub(super) struct LockedLease {
     log_scope: Option<Arc<LogScope>>,
     commands: LeaseCommands,
     timer_calls: TimerCalls,
+    grace: ReadGrace,
+    /// How long after the machine's timeout the last timeout or fault has come.
+    lag: Duration,
     admission: Admission,
     turn: LeaseTurn,
     awaited: AwaitedResource,
@@ -131,6 +134,8 @@ impl LockedLease {
             log_scope: LogScope::current(),
             commands: LeaseCommands::new(context.nodes.len()),
             timer_calls: TimerCalls::default(),
+            grace: ReadGrace::default(),
+            lag: Duration::ZERO,
             admission: Admission::default(),
             turn,
             awaited: AwaitedResource::default(),
@@ -207,6 +212,28 @@ impl LockedLease {
 
     pub(super) fn is_timeout_due(&self, now: Instant) -> bool {
         self.machine.next_timeout().is_some_and(|(at, _)| at <= now)
+    }
+
+    pub(super) const fn grace(&mut self) -> &mut ReadGrace {
+        &mut self.grace
+    }
+
+    /// Returns the deadline of the operation that has timed out, if replies could still decide it.
+    pub(super) fn missed_deadline(&self, now: Instant) -> Option<Instant> {
+        let (deadline, kind) = self.machine.next_timeout()?;
+        let has_timed_out = kind == TimerKind::OperationTimeout && deadline <= now;
+        let has_run_out = self.machine.valid_until().is_some_and(|end| end <= now);
+
+        (has_timed_out && !has_run_out).then_some(deadline)
+    }
+
+    #[inline]
+    pub(super) fn stage(&self) -> LeaseStage {
+        match self.machine.valid_until() {
+            Some(until) => LeaseStage::Held(until),
+            None if self.commands.was_acquired() => LeaseStage::Other,
+            None => LeaseStage::NotAcquired,
+        }
     }
 
     /// Returns why the lease is lost, if it is.
@@ -335,7 +362,15 @@ impl LockedLease {
 
     pub(super) fn on_timeout(&mut self, now: Instant) {
         self.now = now;
+        self.measure_lag();
         self.machine.handle_timeout(now);
+    }
+
+    fn measure_lag(&mut self) {
+        self.lag = match self.machine.next_timeout() {
+            Some((due_at, _)) => self.now.saturating_since(due_at),
+            None => Duration::ZERO,
+        };
     }
 
     /// Tells the machine what the wait task has found out.
@@ -374,6 +409,9 @@ impl LockedLease {
             }
         }
 
+        if reply.is_err() {
+            self.measure_lag();
+        }
         self.admission.on_result(self.now, id, reply.is_ok());
         self.machine.handle_reply(self.now, id, reply);
 
@@ -422,7 +460,7 @@ impl LockedLease {
     pub(super) fn update_admission<R>(
         &mut self,
         context: &Context<R>,
-        lease: &Arc<impl WaitingLease + 'static>,
+        lease: &Arc<impl WindowWaiter + 'static>,
     ) {
         match (self.machine.awaits_admission(), self.admission.is_waiting()) {
             (true, false) => self.request_admission(context, lease),
@@ -433,7 +471,7 @@ impl LockedLease {
 
     /// Sends the attempt if it has got room, and frees the room of one that has timed out.
     pub(super) fn on_window_timer(&mut self) {
-        self.admission.on_timeout(self.now);
+        self.admission.on_timeout(self.now, self.machine.token());
 
         if self
             .admission
@@ -446,7 +484,7 @@ impl LockedLease {
     fn request_admission<R>(
         &mut self,
         context: &Context<R>,
-        lease: &Arc<impl WaitingLease + 'static>,
+        lease: &Arc<impl WindowWaiter + 'static>,
     ) {
         let spec = self.machine.spec();
         let window = context.windows.get(&context.nodes, spec.resource());
@@ -561,7 +599,8 @@ impl LockedLease {
         resource: &Arc<str>,
         event: &mut Event,
     ) -> EventEffects {
-        explain_timeouts(&context.nodes, resource, event);
+        explain_timeouts(&context.nodes, resource, self.lag, event);
+        self.grace = ReadGrace::default();
 
         // Other callers whose time is over may wait for the result of this acquire, as their *last
         // attempt*. Dropping it wakes them, so it is returned.
@@ -572,7 +611,7 @@ impl LockedLease {
             }
             Event::Acquired { .. } => {
                 last_attempt = self.turn.on_acquired();
-                self.commands.forget_refusals();
+                self.commands.on_acquired();
             }
             Event::AcquireFailed(failure) => {
                 self.awaited

@@ -164,8 +164,8 @@ impl Node {
 }
 
 /// Completes the timeouts in an event of the lease on `key`. A silent node of which more is known
-/// gets a fault.
-pub(crate) fn explain_timeouts(nodes: &[Node], key: &str, event: &mut Event) {
+/// gets a fault. `lag` is how long after its deadline the operation has ended.
+pub(crate) fn explain_timeouts(nodes: &[Node], key: &str, lag: Duration, event: &mut Event) {
     // `is_write` says that replicas must confirm the operation, which a release does not need.
     let (report, is_write) = match event {
         Event::AcquireFailed(cause) | Event::AttemptFailed { cause, .. } => {
@@ -180,17 +180,21 @@ pub(crate) fn explain_timeouts(nodes: &[Node], key: &str, event: &mut Event) {
     };
 
     for (node, report) in nodes.iter().zip(&mut report.nodes) {
+        let complete = |cause: &Cause| {
+            with_lag(cause, lag).or_else(|| node.completed(Some(key), cause, is_write))
+        };
+
         match &mut report.outcome {
             Outcome::Silent { waited } => {
                 let rounded_millis = (waited.as_micros() + 500) / 1_000;
                 let detail = format!("no reply in {rounded_millis} ms");
                 let silence = Cause::described(CauseKind::Timeout, detail);
-                if let Some(cause) = node.completed(Some(key), &silence, is_write) {
+                if let Some(cause) = complete(&silence) {
                     report.outcome = Outcome::Fault(Fault::Unknown(cause));
                 }
             }
             Outcome::Fault(Fault::NotExecuted(cause) | Fault::Unknown(cause)) => {
-                if let Some(completed) = node.completed(Some(key), cause, is_write) {
+                if let Some(completed) = complete(cause) {
                     *cause = completed;
                 }
             }
@@ -198,6 +202,26 @@ pub(crate) fn explain_timeouts(nodes: &[Node], key: &str, event: &mut Event) {
         }
     }
 }
+
+/// Adds to a timeout that this process was late, if that may have caused it.
+fn with_lag(cause: &Cause, lag: Duration) -> Option<Cause> {
+    let may_be_lag = matches!(cause.kind(), CauseKind::Timeout | CauseKind::Overloaded);
+    if !may_be_lag || lag < MIN_REPORTED_LAG {
+        return None;
+    }
+
+    let late = format!(
+        "this process was {} ms late: it is busy or was paused",
+        lag.as_millis()
+    );
+    let text = match cause.detail() {
+        Some(detail) => format!("{detail}; {late}"),
+        None => late,
+    };
+    Some(cause.restated(cause.kind(), text))
+}
+
+const MIN_REPORTED_LAG: Duration = Duration::from_millis(500);
 
 const USE_TLS: &str = "this port speaks TLS: write rediss instead of redis at the start of the URL";
 const USE_NO_TLS: &str =

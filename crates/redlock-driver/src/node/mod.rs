@@ -8,6 +8,7 @@ mod into_node;
 mod leftover_releases;
 mod memory;
 mod queries;
+mod read_grace;
 mod spec;
 pub(crate) mod transport;
 
@@ -25,6 +26,7 @@ use self::backend::{Backend, UserConnection};
 pub(crate) use self::diagnosis::explain_timeouts;
 pub use self::into_node::{Address, FnNode, IntoNode, SentinelNode};
 pub use self::memory::MemoryServer;
+pub(crate) use self::read_grace::ReadGrace;
 use self::spec::{NodeInner, NodeSpec};
 use self::transport::Transport;
 use crate::redis::{Connection, Endpoint};
@@ -237,6 +239,11 @@ impl Node {
         if let Some(backend) = self.peek_backend() {
             backend.handle_timeout();
         }
+    }
+
+    /// Returns up to when the node has read the replies that had arrived, if that is known.
+    fn read_until(&self, now: Instant) -> Option<Instant> {
+        self.peek_backend()?.read_until(now)
     }
 
     /// Cancels a request. Its reply is ignored.

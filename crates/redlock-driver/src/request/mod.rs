@@ -21,7 +21,7 @@ pub use self::health::NodeState;
 pub(crate) use self::health::{HealthEvent, HealthTracker};
 pub(crate) use self::key_watch::{KeyState, KeyWatch, MANAGER_LEN, ManagerDigest, ValueDigest};
 pub(crate) use self::leftover_releases::LeftoverReleases;
-pub(crate) use self::reply_sink::{ReplySink, RequestId, SendOptions};
+pub(crate) use self::reply_sink::{LeaseStage, ReplySink, RequestId, SendOptions};
 pub(crate) use self::settings::NodeSettings;
 
 /// A request to one node. Connections handle it by its [`Role`], and encode it by its
@@ -497,6 +497,9 @@ impl From<Command> for Request {
 pub(crate) fn script_fault(error: ServerError) -> Fault {
     error.into_fault(&Intent::CompareAndDelete { token: NO_TOKEN })
 }
+
+/// The most attempts to acquire that a manager has in flight. The limits of a node follow from it.
+pub(crate) const MAX_WINDOW: usize = 4_096;
 
 /// A token that no lease has.
 pub(super) const NO_TOKEN: Token = Token::from_bytes([0; Token::LEN]);

@@ -38,4 +38,17 @@ pub(crate) struct SendOptions {
     /// The reply may take this long before the connection counts as stalled, even if the deadline
     /// is earlier. The last attempt of a wait may have less time than a round trip.
     pub(crate) reply_timeout: Duration,
+    pub(crate) lease: LeaseStage,
+}
+
+/// What a node must know of the lease that sends a request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum LeaseStage {
+    /// It has never been held, so its releases clean up after failed attempts.
+    NotAcquired,
+    /// It is held until this time.
+    Held(Instant),
+    /// It has been held, or the request has no lease.
+    #[default]
+    Other,
 }

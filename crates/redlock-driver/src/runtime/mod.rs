@@ -6,6 +6,7 @@ mod coop;
 mod deadlines;
 mod event_queue;
 pub(crate) mod fork;
+pub(crate) mod lag;
 mod random;
 mod shortage;
 mod sync;

@@ -1,6 +1,7 @@
 //! Reads one key at all nodes.
 
 use std::pin::pin;
+use std::slice;
 use std::sync::Arc;
 
 use futures_util::stream::FuturesUnordered;
@@ -12,8 +13,8 @@ use redlock_core::{
 
 use super::Holder;
 use crate::lease::Context;
-use crate::node::Node;
-use crate::request::Request;
+use crate::node::{Node, ReadGrace};
+use crate::request::{NodeState, Request};
 use crate::runtime::{Runtime, cooperative, fork, timeout};
 
 pub(crate) type HolderResult = Result<Option<Holder>, Error>;
@@ -64,6 +65,11 @@ impl<R: Runtime> HolderReader<R> {
     pub(crate) async fn read(&self) -> HolderResult {
         self.check_open()?;
         let Context { runtime, nodes, .. } = &*self.context;
+
+        let timeout = self.defaults.config().operation_timeout();
+        let Some(slot) = self.context.admit_read(&self.key, timeout).await else {
+            return Err(self.explain_refusal().into());
+        };
         let request = Request::read(Arc::clone(&self.key), self.deadline());
 
         let mut replies = FuturesUnordered::new();
@@ -97,6 +103,8 @@ impl<R: Runtime> HolderReader<R> {
                 Verdict::Free | Verdict::Split => None,
                 Verdict::Unknown => continue,
             };
+            slot.on_replied();
+
             if !replies.is_empty() {
                 // The other reads go on until their deadline, or `Manager::health` would not learn
                 // of a silent node.
@@ -110,6 +118,19 @@ impl<R: Runtime> HolderReader<R> {
         let mut unknown = HolderUnknown::default();
         unknown.failures.extend(causes.into_iter().flatten());
         Err(unknown.into())
+    }
+
+    /// Says why a read has got no room. If a node is silent, reads fill the window at any load.
+    fn explain_refusal(&self) -> HolderUnknown {
+        let mut unknown = HolderUnknown::default();
+        for node in self.context.nodes.iter() {
+            let cause = match node.health(self.context.runtime.now()) {
+                Some((NodeState::Down { cause, .. }, _)) => cause,
+                _ => Cause::new(CauseKind::Overloaded),
+            };
+            unknown.failures.push((Arc::clone(node.name()), cause));
+        }
+        unknown
     }
 
     pub(super) fn deadline(&self) -> Instant {
@@ -166,8 +187,14 @@ pub(crate) async fn send_until_deadline(
     request: &Request,
 ) -> Option<Result<Reply, Fault>> {
     let mut reply = pin!(node.send_and_wait(request));
-    if let Some(in_time) = timeout::timeout_at(runtime, request.deadline, &mut reply).await {
-        return Some(in_time);
+    let mut grace = ReadGrace::default();
+
+    let mut next_check = Some(request.deadline);
+    while let Some(at) = next_check {
+        if let Some(result) = timeout::timeout_at(runtime, at, &mut reply).await {
+            return Some(result);
+        }
+        next_check = grace.postpone(runtime.now(), request.deadline, slice::from_ref(node));
     }
 
     // If the node fails the request itself, its fault says why there is no reply.

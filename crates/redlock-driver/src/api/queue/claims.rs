@@ -9,7 +9,7 @@ use redlock_core::{CommandId, Fault, Instant, Reply, Token, Ttl};
 use super::script::{LuaScript, error_as_fault};
 use crate::lease::{QueueCounters, QueueScript};
 use crate::node::{Node, SendAsScript};
-use crate::request::{ReplySink, Request, RequestId, Role, SendOptions};
+use crate::request::{LeaseStage, ReplySink, Request, RequestId, Role, SendOptions};
 use crate::runtime::lock;
 
 /// Chooses the script for each command of a claim, and reads its reply. The methods do no I/O.
@@ -104,6 +104,7 @@ impl<S: ClaimScripts> SendAsScript for ClaimSender<S> {
         now: Instant,
         request: Request,
         lease: Arc<dyn ReplySink>,
+        stage: LeaseStage,
     ) -> Result<RequestId, Box<Request>> {
         let Some((call, pending)) = self.call_for(&request) else {
             // The lease reads 0 as "the key does not have this token".
@@ -120,9 +121,11 @@ impl<S: ClaimScripts> SendAsScript for ClaimSender<S> {
             pending: Mutex::new(Some(pending)),
         });
         let script = call.request.in_place_of(&request);
-        let sent = self
-            .node
-            .send(now, script, Arc::clone(&sink) as _, call.options);
+        let options = SendOptions {
+            lease: stage,
+            ..call.options
+        };
+        let sent = self.node.send(now, script, Arc::clone(&sink) as _, options);
         if let Ok(id) = sent {
             return Ok(id);
         }

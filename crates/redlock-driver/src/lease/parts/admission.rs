@@ -1,13 +1,15 @@
 //! Follows the attempts of a lease through the window of its manager.
 
+use std::hash::BuildHasher as _;
 use std::mem;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{CommandId, Instant, quorum};
+use foldhash::quality::FixedState;
+use redlock_core::{CommandId, Instant, Token, quorum};
 
-use crate::lease::window::{SharedWindow, SlotEnd, WaitKey, WaitingLease, WindowSlot};
+use crate::lease::window::{SharedWindow, SlotEnd, WaitKey, WindowSlot, WindowWaiter};
 use crate::runtime::lock;
 
 /// Where the last attempt of a lease is in the window.
@@ -17,20 +19,32 @@ use crate::runtime::lock;
 #[derive(Default)]
 pub(crate) struct Admission {
     state: AdmissionState,
+    /// The oldest attempt that has timed out, and may still get its replies.
+    overdue: Option<Box<OverdueAttempt>>,
     /// The leases that have got room from this one. They are to be told outside the lock.
-    admitted: Vec<Arc<dyn WaitingLease>>,
+    admitted: Vec<Arc<dyn WindowWaiter>>,
 }
 
 #[derive(Default)]
 enum AdmissionState {
     #[default]
     Outside,
+    /// The attempt asks for room again at this time.
+    Paused(Instant),
     Waiting(SharedWindow, WaitKey),
     Inside(SharedWindow, WindowSlot, AwaitedReplies),
 }
 
+struct OverdueAttempt {
+    window: SharedWindow,
+    slot: WindowSlot,
+    awaited: AwaitedReplies,
+    /// The jitter of the pause that its replies may cause.
+    random: u64,
+}
+
 /// Counts the results of the commands of one attempt.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct AwaitedReplies {
     commands: Range<u64>,
     replies: usize,
@@ -39,7 +53,10 @@ struct AwaitedReplies {
 
 impl Admission {
     pub(crate) const fn is_waiting(&self) -> bool {
-        matches!(self.state, AdmissionState::Waiting(..))
+        matches!(
+            self.state,
+            AdmissionState::Paused(_) | AdmissionState::Waiting(..)
+        )
     }
 
     /// Enters the window with a new attempt, or else waits there. Returns whether it has entered.
@@ -50,12 +67,16 @@ impl Admission {
         now: Instant,
         timeout: Duration,
         shared: SharedWindow,
-        waiter: impl FnOnce() -> (Instant, Arc<dyn WaitingLease>),
+        waiter: impl FnOnce() -> (Instant, Arc<dyn WindowWaiter>),
     ) -> bool {
         // The last attempt may have ended before its replies.
         self.leave(now, SlotEnd::NoReply);
 
         let mut window = lock(&shared);
+        if let Some(until) = window.paused_until(now, timeout) {
+            self.state = AdmissionState::Paused(until);
+            return false;
+        }
         if let Some(slot) = window.try_enter(now, timeout) {
             drop(window);
             self.state = AdmissionState::Inside(shared, slot, AwaitedReplies::default());
@@ -74,6 +95,14 @@ impl Admission {
         let AdmissionState::Waiting(shared, key) = &self.state else {
             return false;
         };
+
+        let paused_until = lock(shared).paused_until(now, timeout);
+        if let Some(until) = paused_until {
+            self.leave(now, SlotEnd::NoReply);
+            self.state = AdmissionState::Paused(until);
+            return false;
+        }
+
         let Some(slot) = lock(shared).take_reserved(*key, now, timeout) else {
             return false;
         };
@@ -98,6 +127,15 @@ impl Admission {
         {
             self.leave(now, end);
         }
+
+        if let Some(overdue) = &mut self.overdue
+            && let Some(end) = overdue.awaited.count(id, is_reply)
+        {
+            if matches!(end, SlotEnd::Replied) {
+                lock(&overdue.window).on_late_reply(now, overdue.slot, overdue.random);
+            }
+            self.overdue = None;
+        }
     }
 
     /// Returns when [`on_timeout`](Self::on_timeout) is due.
@@ -105,15 +143,28 @@ impl Admission {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match &self.state {
             AdmissionState::Inside(_, slot, _) => Some(slot.deadline()),
+            AdmissionState::Paused(until) => Some(*until),
             AdmissionState::Outside | AdmissionState::Waiting(..) => None,
         }
     }
 
-    /// Leaves the window if the attempt has timed out.
-    pub(crate) fn on_timeout(&mut self, now: Instant) {
-        if self.deadline().is_some_and(|deadline| now >= deadline) {
-            self.leave(now, SlotEnd::NoReply);
+    /// Ends a pause that is over, or leaves the window if the attempt has timed out.
+    pub(crate) fn on_timeout(&mut self, now: Instant, token: Token) {
+        if self.deadline().is_none_or(|deadline| now < deadline) {
+            return;
         }
+
+        if let AdmissionState::Inside(window, slot, awaited) = &self.state
+            && self.overdue.is_none()
+        {
+            self.overdue = Some(Box::new(OverdueAttempt {
+                window: Arc::clone(window),
+                slot: *slot,
+                awaited: awaited.clone(),
+                random: FixedState::default().hash_one(token),
+            }));
+        }
+        self.leave(now, SlotEnd::NoReply);
     }
 
     /// Tells the window if the caller has gone while its attempt waited.
@@ -135,7 +186,7 @@ impl Admission {
         let state = mem::take(&mut self.state);
         let mut window;
         match &state {
-            AdmissionState::Outside => return,
+            AdmissionState::Outside | AdmissionState::Paused(_) => return,
             AdmissionState::Waiting(shared, key) => {
                 window = lock(shared);
                 window.cancel(*key);
@@ -162,11 +213,11 @@ impl Admission {
 }
 
 /// Leases for which room is reserved. Dropping this tells them, which runs wakers.
-pub(crate) struct AdmittedLeases(Vec<Arc<dyn WaitingLease>>);
+pub(crate) struct AdmittedLeases(Vec<Arc<dyn WindowWaiter>>);
 
 impl Drop for AdmittedLeases {
     fn drop(&mut self) {
-        self.0.drain(..).for_each(WaitingLease::on_admitted);
+        self.0.drain(..).for_each(WindowWaiter::on_admitted);
     }
 }
 

@@ -19,6 +19,7 @@ pub(crate) struct LeaseCommands {
     /// task of its own.
     unsent: Vec<Request>,
     refused: Vec<RefusedToken>,
+    was_acquired: bool,
 }
 
 /// What a lease must know of a command at its reply. It is small, because each reply searches all
@@ -53,6 +54,7 @@ impl LeaseCommands {
             in_flight: Vec::with_capacity(nodes * 3 / 2),
             unsent: Vec::new(),
             refused: Vec::new(),
+            was_acquired: false,
         }
     }
 
@@ -145,9 +147,15 @@ impl LeaseCommands {
         Some(self.refused.swap_remove(index).token)
     }
 
+    /// Notes that the lease is held, so that its release goes to every node.
     #[inline]
-    pub(crate) fn forget_refusals(&mut self) {
+    pub(crate) fn on_acquired(&mut self) {
         self.refused.clear();
+        self.was_acquired = true;
+    }
+
+    pub(crate) const fn was_acquired(&self) -> bool {
+        self.was_acquired
     }
 
     #[inline]

@@ -3,30 +3,33 @@
 //! An acquire whose reply is late costs the server a delete and another attempt, which make further
 //! replies late. So only a *window* of attempts is in flight, and the others wait unsent. An attempt
 //! enters for all nodes at once, so that these do not each refuse other callers. Renewals and
-//! releases do not wait.
+//! releases do not wait. Reads of a holder have windows of their own, because they may be much quicker.
 //!
 //! `cargo xtask bench --only overload` measures the gain. To turn the window off, remove the call of
 //! `require_admission`.
 
+mod pause_rules;
+mod read_slot;
 mod rules;
 mod size_rules;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+pub(crate) use self::read_slot::ReadSlot;
 use self::rules::AcquireWindow;
 pub(super) use self::rules::{SlotEnd, WaitKey, WindowSlot};
 use crate::node::Node;
 use crate::runtime::lock;
 
 /// A lease, as the window sees it.
-pub(crate) trait WaitingLease: Send + Sync {
+pub(crate) trait WindowWaiter: Send + Sync {
     /// Tells the lease that room is reserved for it. Called under no lock.
     fn on_admitted(self: Arc<Self>);
 }
 
 /// A window that the leases of a manager share. They lock it under their own mutex.
-pub(super) type SharedWindow = Arc<Mutex<AcquireWindow<Arc<dyn WaitingLease>>>>;
+pub(super) type SharedWindow = Arc<Mutex<AcquireWindow<Arc<dyn WindowWaiter>>>>;
 
 /// The windows of a manager.
 pub(super) struct Windows {

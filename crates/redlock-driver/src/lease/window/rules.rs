@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use redlock_core::Instant;
 
+use super::pause_rules::LateBackoff;
 use super::size_rules::{Sample, WindowSize};
 
 /// The attempts of a manager that are in flight to one server, and the leases `L` that wait.
@@ -12,6 +13,7 @@ use super::size_rules::{Sample, WindowSize};
 /// Each lease waits once at most, and no longer than its caller.
 pub(crate) struct AcquireWindow<L> {
     size: WindowSize,
+    backoff: LateBackoff,
     /// Includes the attempts that are admitted, and that their leases have not sent yet.
     in_flight: usize,
     waiting: BTreeMap<WaitKey, L>,
@@ -51,12 +53,19 @@ impl<L> AcquireWindow<L> {
     pub(crate) const fn new() -> Self {
         Self {
             size: WindowSize::new(),
+            backoff: LateBackoff::new(),
             in_flight: 0,
             waiting: BTreeMap::new(),
             last_number: 0,
             admitted: 0,
             newest_first_until: Instant::EPOCH,
         }
+    }
+
+    /// Returns until when an attempt with this timeout must not ask for room.
+    #[inline]
+    pub(crate) fn paused_until(&self, now: Instant, timeout: Duration) -> Option<Instant> {
+        self.backoff.paused_until(now, timeout)
     }
 
     /// Admits an attempt with this timeout, unless it has to wait.
@@ -138,24 +147,20 @@ impl<L> AcquireWindow<L> {
     /// Frees the room of an attempt, and learns from its time.
     #[inline]
     pub(crate) fn leave(&mut self, now: Instant, slot: WindowSlot, end: SlotEnd) {
-        let sample = Sample {
-            in_flight: slot.in_flight,
-            took: now.saturating_since(slot.sent_at),
-            timeout: slot.timeout,
-        };
-
-        let has_timed_out = match end {
-            SlotEnd::Replied => sample.took >= slot.timeout,
-            // A transport such as etcd's gives up a little early, so that it can name the cause.
-            SlotEnd::NoReply => sample.took >= slot.timeout - slot.timeout / 8,
-        };
+        let sample = slot.sample(now);
 
         match end {
-            _ if has_timed_out => {
+            // The reply was read before the timeout was judged, so this process was late.
+            SlotEnd::Replied if sample.took > slot.timeout => {}
+            SlotEnd::Replied => {
+                self.size.on_reply(now, sample, self.in_flight);
+                self.backoff.on_timely_reply();
+            }
+            // A transport may give up a little early, so that it can name the cause.
+            SlotEnd::NoReply if sample.took >= slot.timeout - slot.timeout / 8 => {
                 self.size.on_timeout(sample, self.in_flight);
                 self.size.postpone_opening(now, slot.timeout);
             }
-            SlotEnd::Replied => self.size.on_reply(now, sample, self.in_flight),
             // While a node is down, callers gather. They must not all be sent when it is back.
             SlotEnd::NoReply => self.size.postpone_opening(now, slot.timeout),
         }
@@ -163,7 +168,15 @@ impl<L> AcquireWindow<L> {
         self.in_flight -= 1;
     }
 
-    const fn has_room(&self) -> bool {
+    /// Learns from the replies to an attempt that has left the window at its timeout.
+    pub(crate) fn on_late_reply(&mut self, now: Instant, slot: WindowSlot, random: u64) {
+        if let Some(paused_until) = self.backoff.on_late_reply(now, slot.sent_at, random) {
+            self.size.shrink();
+            self.size.postpone_opening(paused_until, slot.timeout);
+        }
+    }
+
+    fn has_room(&self) -> bool {
         self.in_flight < self.size.get()
     }
 
@@ -181,6 +194,15 @@ impl WindowSlot {
     #[inline]
     pub(crate) fn deadline(&self) -> Instant {
         self.sent_at.saturating_add(self.timeout)
+    }
+
+    #[inline]
+    const fn sample(&self, now: Instant) -> Sample {
+        Sample {
+            in_flight: self.in_flight,
+            took: now.saturating_since(self.sent_at),
+            timeout: self.timeout,
+        }
     }
 }
 
@@ -205,7 +227,12 @@ mod tests {
 
     fn end_all(window: &mut AcquireWindow<char>, slots: Vec<WindowSlot>, now: u64) {
         for slot in slots {
-            window.leave(at(now), slot, SlotEnd::Replied);
+            let end = if at(now) < slot.deadline() {
+                SlotEnd::Replied
+            } else {
+                SlotEnd::NoReply
+            };
+            window.leave(at(now), slot, end);
         }
     }
 
@@ -239,12 +266,12 @@ mod tests {
                 size
             });
 
-        assert_eq!(sizes, [1_024, 2, 1_024, 3_072]);
+        assert_eq!(sizes, [1_024, 1, 1_024, 3_072]);
     }
 
     #[test]
     fn fault_counts_as_a_timeout_only_shortly_before_it() {
-        for (took, size) in [(100, 1_024), (475, 2)] {
+        for (took, size) in [(100, 1_024), (475, 1)] {
             let mut window = AcquireWindow::new();
             for slot in fill(&mut window, 0) {
                 window.leave(at(took), slot, SlotEnd::NoReply);

@@ -8,12 +8,17 @@ use std::time::Duration;
 
 use redlock_core::Instant;
 
+use crate::request::MAX_WINDOW;
+
 /// The size of a window, and what the replies have shown of the server.
 pub(super) struct WindowSize {
     state: SizeState,
-    size: usize,
+    /// Its fraction lets a small window grow and shrink slowly.
+    size: f64,
     /// The time of an attempt that waits behind no others of this client.
     round_trip: Duration,
+    /// How many single attempts in a row have taken longer than the target.
+    slow_rounds: u8,
     /// The last attempt that has got its replies in time.
     last_reply: Option<Sample>,
     /// When the window opens again, unless a further attempt has to wait or fails.
@@ -55,16 +60,17 @@ impl WindowSize {
             state: SizeState::Open,
             size: BURST,
             round_trip: Duration::MAX,
+            slow_rounds: 0,
             last_reply: None,
             opens_at: Instant::EPOCH,
         }
     }
 
     #[inline]
-    pub(super) const fn get(&self) -> usize {
+    pub(super) fn get(&self) -> usize {
         match self.state {
-            SizeState::Draining => MIN_SIZE,
-            SizeState::Open | SizeState::Slowed | SizeState::Adapting(_) => self.size,
+            SizeState::Draining => self.size.min(DRAINING_SIZE) as usize,
+            SizeState::Open | SizeState::Slowed | SizeState::Adapting(_) => self.size as usize,
         }
     }
 
@@ -86,7 +92,8 @@ impl WindowSize {
 
     /// Keeps the window from opening, because an attempt with this timeout has waited or failed.
     pub(super) fn postpone_opening(&mut self, now: Instant, timeout: Duration) {
-        self.opens_at = now.saturating_add(timeout.saturating_mul(CALM_TIMEOUTS));
+        let calm_at = now.saturating_add(timeout.saturating_mul(CALM_TIMEOUTS));
+        self.opens_at = self.opens_at.max(calm_at);
     }
 
     /// Learns from an attempt that has got its replies in time, while `in_flight` had none.
@@ -106,13 +113,13 @@ impl WindowSize {
                 self.state = SizeState::Open;
                 self.size = self
                     .size
-                    .max(MAX_GROWTH * sample.in_flight)
+                    .max(MAX_GROWTH * sample.in_flight as f64)
                     .clamp(BURST, MAX_SIZE);
             }
             SizeState::Open if in_flight <= FEW_ATTEMPTS => {}
             SizeState::Open => {
                 self.state = SizeState::Slowed;
-                self.size = in_flight.max(sample.size_for(sample.timeout));
+                self.size = sample.size_for(sample.timeout).max(in_flight as f64);
                 self.postpone_opening(now, sample.timeout);
             }
             SizeState::Slowed => self.size = self.size.max(sample.size_for(sample.timeout)),
@@ -127,15 +134,21 @@ impl WindowSize {
 
     /// Learns from an attempt that has timed out, while `in_flight` had no replies.
     pub(super) fn on_timeout(&mut self, sample: Sample, in_flight: usize) {
-        if sample.in_flight.max(in_flight) <= FEW_ATTEMPTS {
+        let are_few = sample.in_flight.max(in_flight) <= FEW_ATTEMPTS;
+        if are_few && matches!(self.state, SizeState::Open) {
             return;
         }
 
+        self.shrink();
+    }
+
+    /// Lets only a few attempts in, until one gets its replies in time.
+    pub(super) fn shrink(&mut self) {
         // If the server has only stalled, the size that has worked before is right afterwards.
         let proven = match self.last_reply {
             Some(reply) => reply
                 .size_for(self.target(reply.timeout))
-                .min(reply.in_flight),
+                .min(reply.in_flight as f64),
             None => MIN_SIZE,
         };
         self.size = self.size.min(proven).max(MIN_SIZE);
@@ -147,14 +160,22 @@ impl WindowSize {
         let target = self.target(mean.timeout);
 
         if mean.took <= target {
+            self.slow_rounds = 0;
+
             // Each further acquire brings a release, whose cost shows only later. So the window
             // grows slowly, unless the server is nearly idle.
             let is_idle = mean.took.saturating_sub(self.round_trip) <= mean.timeout / 32;
-            let step = mean.in_flight.div_ceil(if is_idle { 2 } else { 16 });
-            self.size = self.size.max(mean.in_flight + step).min(MAX_SIZE);
-        } else if mean.in_flight <= MIN_SIZE {
-            // The smallest window is no cure, so the server has become slow for each command.
-            self.round_trip = mean.took;
+            let factor = if is_idle { 1.5 } else { 1.0625 };
+            let used = self.size.min(mean.in_flight as f64 + 1.0);
+            self.size = self.size.max(used * factor).min(MAX_SIZE);
+        } else if mean.in_flight == 1 {
+            // The backlog of other clients takes a few rounds to go. If the smallest window is no
+            // cure by then, the server has become slow for each command.
+            self.slow_rounds += 1;
+            if self.slow_rounds == MAX_SLOW_ROUNDS {
+                self.slow_rounds = 0;
+                self.round_trip = mean.took;
+            }
         } else {
             self.size = self.size.min(mean.size_for(target));
         }
@@ -168,12 +189,9 @@ impl WindowSize {
 
 impl Sample {
     /// Returns the size of a window whose replies would take `target`.
-    fn size_for(self, target: Duration) -> usize {
-        let factor = target.div_duration_f64(self.took).min(MAX_GROWTH as f64);
-
-        // Rounding up favours small windows, so that the clients of a server get similar shares.
-        let size = (self.in_flight as f64 * factor).ceil() as usize;
-        size.clamp(MIN_SIZE, MAX_SIZE)
+    fn size_for(self, target: Duration) -> f64 {
+        let factor = target.div_duration_f64(self.took).min(MAX_GROWTH);
+        (self.in_flight as f64 * factor).clamp(MIN_SIZE, MAX_SIZE)
     }
 }
 
@@ -199,22 +217,25 @@ impl Round {
     }
 }
 
-/// A server must be able to take this many attempts of each client within a timeout.
-const MIN_SIZE: usize = 2;
+const MIN_SIZE: f64 = 1.0;
+
+const MAX_SLOW_ROUNDS: u8 = 6;
+
+/// The largest window while the server works off a backlog.
+const DRAINING_SIZE: f64 = 2.0;
 
 /// If no more attempts than this are in flight, they are not the cause of late replies.
 const FEW_ATTEMPTS: usize = 8;
 
 /// The size of a window without a sign of overload. If the server cannot take such a burst, the
 /// acquires and their deletes are wasted once.
-const BURST: usize = 1_024;
+const BURST: f64 = 1_024.0;
 
-/// A node has room for this many acquires, and for as many releases.
-const MAX_SIZE: usize = 4_096;
+const MAX_SIZE: f64 = MAX_WINDOW as f64;
 
 /// A CPU quota or a traffic shaper lets a short burst pass at full speed, so a quick reply justifies
 /// only this factor.
-const MAX_GROWTH: usize = 3;
+const MAX_GROWTH: f64 = 3.0;
 
 /// After this many timeouts in which no attempt has waited or failed, an overload is over.
 const CALM_TIMEOUTS: u32 = 4;

@@ -9,7 +9,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant};
 use super::Backend;
 use super::tasks::ReplyFuture;
 use crate::node::Node;
-use crate::request::{NodeState, ReplySink, Request, RequestId, SendOptions};
+use crate::request::{LeaseStage, NodeState, ReplySink, Request, RequestId, SendOptions};
 
 /// Sends the requests of a lease as scripts of a queue. [`Node`] documents the methods.
 pub(crate) trait SendAsScript: Send + Sync {
@@ -18,6 +18,7 @@ pub(crate) trait SendAsScript: Send + Sync {
         now: Instant,
         request: Request,
         sink: Arc<dyn ReplySink>,
+        stage: LeaseStage,
     ) -> Result<RequestId, Box<Request>>;
 
     fn cancel(&self, request: RequestId);
@@ -35,9 +36,9 @@ impl Backend for Arc<dyn SendAsScript> {
         now: Instant,
         request: Request,
         sink: Arc<dyn ReplySink>,
-        _: SendOptions,
+        options: SendOptions,
     ) -> Result<RequestId, Box<Request>> {
-        (**self).send(now, request, sink)
+        (**self).send(now, request, sink, options.lease)
     }
 
     /// Refuses the request, because a claim has no key that could be read.
@@ -52,6 +53,10 @@ impl Backend for Arc<dyn SendAsScript> {
     }
 
     fn handle_timeout(&self) {}
+
+    fn read_until(&self, now: Instant) -> Option<Instant> {
+        self.node().read_until(now)
+    }
 
     fn as_claims(&self) -> Option<&dyn SendAsScript> {
         Some(&**self)

@@ -103,6 +103,11 @@ impl<R: Runtime> Backend for InMemory<R> {
         self.tasks.cancel(request);
     }
 
+    /// Reports no lag, because a test that advances a paused clock expects its timeouts at once.
+    fn read_until(&self, now: Instant) -> Option<Instant> {
+        Some(now)
+    }
+
     fn handle_timeout(&self) {
         self.tasks.handle_timeout();
     }

@@ -60,6 +60,10 @@ pub(super) trait Backend: Send + Sync {
 
     fn handle_timeout(&self);
 
+    fn read_until(&self, _: Instant) -> Option<Instant> {
+        None
+    }
+
     fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>);
 
     fn had_failover(&self, _: Duration) -> bool {

@@ -296,6 +296,11 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
         either!(connection, it => it.handle_timeout());
     }
 
+    fn read_until(&self, now: Instant) -> Option<Instant> {
+        let (_, connection) = self.instance();
+        Some(either!(connection, it => it.read_until(now)))
+    }
+
     fn cancel(&self, request: RequestId) {
         let InstanceRequest { index, id } = InstanceRequest::unpack(request);
         let connection = lock(&self.state)

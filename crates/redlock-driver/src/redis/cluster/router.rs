@@ -119,6 +119,12 @@ impl<R: Connect> ClusterConnection<R> {
         self.nodes().iter().for_each(|node| node.handle_timeout());
     }
 
+    pub(crate) fn read_until(&self, now: Instant) -> Instant {
+        let nodes = self.nodes();
+        let times = nodes.iter().map(|node| node.read_until(now));
+        times.min().unwrap_or(now)
+    }
+
     pub(crate) fn watch(self: &Arc<Self>, key: &Arc<str>) -> Option<Box<dyn KeyWatch>> {
         self.shard(self.owner(key)).watch(key)
     }

@@ -58,7 +58,7 @@ enum SyntaxRank {
 }
 
 /// What is known of the server of one connection.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Capabilities {
     accepted: SyntaxSet,
     rejected: SyntaxSet,

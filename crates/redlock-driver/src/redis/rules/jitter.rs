@@ -17,14 +17,18 @@ impl Jitter {
         Self { counter: seed }
     }
 
+    pub(crate) fn draw(&mut self) -> u64 {
+        self.counter = self.counter.wrapping_add(1);
+        FixedState::default().hash_one(self.counter)
+    }
+
     /// Draws the pause after this many failures in a row. Without a failure there is none.
     pub(crate) fn draw_pause(&mut self, failures: u32, max: Duration) -> Duration {
-        self.counter = self.counter.wrapping_add(1);
+        let random = self.draw();
         if failures == 0 {
             return Duration::ZERO;
         }
 
-        let random = FixedState::default().hash_one(self.counter);
         backoff::pause(failures, max, random)
     }
 

@@ -17,20 +17,21 @@ use redlock_core::{Cause, CauseKind, Fault, Instant, Problem, Reply};
 
 use super::connections::age::ConnectionAge;
 use super::connections::backoff::DialBackoff;
-use super::connections::dial_delay::DialDelay;
 use super::connections::dialer::{DialNeed, Dialer};
 use super::connections::host_name::{HostTrust, MOVE_TIMEOUT, needs_token};
 use super::connections::idle::IdleTest;
 use super::connections::set::ConnectionSet;
+use super::connections::silence::SilenceLimit;
 use super::health::HealthReporter;
 use super::jitter::Jitter;
 use super::kind::NodeKind;
 use super::outbox::{LeaveReason, Outbox, Output};
 use super::phase::Phase;
 use super::pipeline::{
-    Batch, BatchId, BatchReplies, CallResult, Delivery, EndedTry, Entry, Pipeline, PipelineOptions,
+    Batch, BatchId, BatchReplies, CallResult, Delivery, EndedTry, Entry, Mode, Pipeline,
+    PipelineOptions,
 };
-use super::requests::admission::{self, RequestIds, UNMANAGED_TIMEOUT};
+use super::requests::admission::{self, RequestIds, UNMANAGED_TIMEOUT, must_hold_back};
 use super::requests::repeated_releases::{AfterTry, LastTry, PendingReleases};
 use super::requests::waiting::{WaitingCursor, WaitingRequests};
 use super::sentinel::SentinelState;
@@ -38,7 +39,7 @@ use crate::redis::connect::{OnDnsFailure, Progress, Resolved, Uptime, backoff};
 use crate::redis::sentinel::{Verdict, failover_cause};
 use crate::redis::socket::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
 use crate::request::{
-    HealthTracker, NodeSettings, OpenReleases, Request, RequestId, Role, SendOptions,
+    HealthTracker, LeaseStage, NodeSettings, OpenReleases, Request, RequestId, Role, SendOptions,
 };
 
 /// Decides about the connections and requests of a node. `S` receives the reply to a request.
@@ -49,9 +50,12 @@ use crate::request::{
 /// - A node that is down dials again after a random pause of half a second at most, if a request
 ///   has come since the last dial or a release is pending. Otherwise it leaves the dial to the next
 ///   request, which waits for it.
-/// - A connection that has not replied for the timeout of a request is retired, and another one is
-///   opened. If it replies before the other is open, it is used again. After an I/O error a
-///   connection is closed. If a second one in a row ends without any reply, the node is down.
+/// - While a command has had no reply for the timeout of a new acquire or read, that is held back.
+///   A failed attempt whose acquire was never written needs no release.
+/// - A connection that has not replied for the timeout of a request and the [`SilenceLimit`] is
+///   retired, and another one is opened. If it replies before the other is open, it is used again.
+///   After an I/O error a connection is closed. If a second one in a row breaks without any reply,
+///   the node is down.
 /// - A release also goes to each retired connection on which its acquire is unanswered.
 /// - A release is sent again until its reply is final or its key must have expired. No other
 ///   request is sent again while its earlier try may still be executed.
@@ -66,7 +70,7 @@ pub(crate) struct NodeMachine<S> {
     host: HostTrust,
     dialer: Dialer,
     backoff: DialBackoff,
-    dial_delay: DialDelay,
+    silence: SilenceLimit,
 
     ids: RequestIds,
     waiting: WaitingRequests<S>,
@@ -95,7 +99,7 @@ impl<S> NodeMachine<S> {
             host: HostTrust::default(),
             dialer: Dialer::new(),
             backoff: DialBackoff::default(),
-            dial_delay: DialDelay::default(),
+            silence: SilenceLimit::new(false),
             ids: kind.request_ids(),
             waiting: WaitingRequests::new(),
             releases: PendingReleases::new(kind.may_fail_over()),
@@ -108,8 +112,8 @@ impl<S> NodeMachine<S> {
     }
 
     /// Sets whether the connections use TLS, whose handshakes a slow server is spared.
-    pub(crate) const fn with_tls(mut self, is_tls: bool) -> Self {
-        self.dial_delay = DialDelay::new(is_tls);
+    pub(crate) fn with_tls(mut self, is_tls: bool) -> Self {
+        self.silence = SilenceLimit::new(is_tls);
         self
     }
 
@@ -150,6 +154,7 @@ impl<S> NodeMachine<S> {
         for connection in self.connections.take_all() {
             self.close_connection(now, connection, cause);
         }
+        self.review_held_back(now);
         self.fail_waiting(now, cause, |_| true);
         self.releases.give_up_all(cause, &mut self.out);
         if let NodeKind::Shard(shard) = &mut self.kind {
@@ -157,6 +162,7 @@ impl<S> NodeMachine<S> {
         }
 
         self.dialer.on_ended();
+        self.silence.end_backoff();
         self.health.expect_no_reply();
 
         // This comes last, because the steps above add outputs. A later task must not get them.
@@ -239,7 +245,9 @@ impl<S> NodeMachine<S> {
     /// Returns whether the node is down, or has been and has not replied since. A server that
     /// accepts connections and then resets them is up for a moment after each dial.
     pub(crate) const fn is_failing(&self) -> bool {
-        self.phase.is_down() || self.backoff.has_failed_repeatedly()
+        self.phase.is_down()
+            || self.backoff.has_failed_repeatedly()
+            || self.silence.is_server_silent()
     }
 
     pub(crate) const fn is_closed(&self) -> bool {
@@ -281,6 +289,13 @@ impl<S> NodeMachine<S> {
         let mut entry = Entry::new(id, request, sink);
 
         match self.admit(now, &mut entry, options) {
+            Ok(())
+                if self
+                    .backlog(now)
+                    .is_some_and(|it| must_hold_back(&entry, it)) =>
+            {
+                self.waiting.hold_back(entry);
+            }
             Ok(()) => self.waiting.push(entry),
             Err(cause) => self.finish(now, entry.end_try(Err(Fault::NotExecuted(cause)))),
         }
@@ -296,6 +311,20 @@ impl<S> NodeMachine<S> {
         options: SendOptions,
     ) -> Result<(), Cause> {
         self.releases.on_request(&entry.request);
+
+        if let Some(acquire) = self.waiting.take_held_acquire(&entry.request) {
+            self.fail_held_back(now, acquire);
+        }
+        match options.lease {
+            LeaseStage::NotAcquired if self.is_needless_cleanup(&entry.request) => {
+                return Err(Cause::described(
+                    CauseKind::Rejected,
+                    "its acquire was not sent",
+                ));
+            }
+            LeaseStage::Held(until) => self.silence.on_renewal(until.saturating_since(now)),
+            LeaseStage::NotAcquired | LeaseStage::Other => {}
+        }
 
         // A connection that the user supplies has timeouts of its own, so the machine starts none
         // for it. The exception is the script that completes or returns an item of a queue: its
@@ -327,6 +356,47 @@ impl<S> NodeMachine<S> {
         }
     }
 
+    /// Returns whether this request of a failed attempt would delete a token that was never sent.
+    #[inline]
+    fn is_needless_cleanup(&self, request: &Request) -> bool {
+        // A user's connection may have sent the acquire, and report the fault of a repetition.
+        self.kind.is_managed() && self.releases.follows_unsent_acquire(request)
+    }
+
+    /// Returns for how long the oldest command on the current connection has had no reply.
+    #[inline]
+    fn backlog(&self, now: Instant) -> Option<Duration> {
+        // A user's connection may lead to several servers, of which only one is late.
+        if !self.kind.is_managed() {
+            return None;
+        }
+        let written_at = self.connections.current()?.oldest_written_at()?;
+
+        // Until this connection replies, the server may still have the commands of the last one.
+        if self.silence.is_server_silent() {
+            return Some(Duration::MAX);
+        }
+        Some(now.saturating_since(written_at))
+    }
+
+    /// Lets the requests through that the backlog does not hold back any more.
+    #[inline]
+    fn review_held_back(&mut self, now: Instant) {
+        let backlog = self.backlog(now);
+        self.waiting
+            .let_through(|entry| backlog.is_some_and(|it| must_hold_back(entry, it)));
+    }
+
+    fn fail_held_back(&mut self, now: Instant, entry: Entry<S>) {
+        let cause = if self.silence.is_server_silent() {
+            Problem::NoReply.cause()
+        } else {
+            behind_earlier_command()
+        };
+        let fault = Fault::NotExecuted(cause);
+        self.finish(now, entry.end_try(Err(fault)));
+    }
+
     /// Dials for a new request if there is no connection, and tests one that was idle.
     #[inline]
     fn prepare_connection(&mut self, now: Instant, request: &Request, options: SendOptions) {
@@ -338,6 +408,9 @@ impl<S> NodeMachine<S> {
         match self.phase {
             // A request that a fallback refuses is never written, so the connection stays idle.
             Phase::Up if self.host.refusal(request).is_some() => {}
+            Phase::Up if self.is_silent_again(now, request, options) => {
+                self.disconnect(now, LeaveReason::Stalled)
+            }
             Phase::Up if self.needs_idle_test(now) => self.begin_idle_test(now, request),
             Phase::Up => self.mark_used(now),
             Phase::Idle | Phase::Down(_) if self.dialer.is_idle() => self.connect(now),
@@ -351,6 +424,22 @@ impl<S> NodeMachine<S> {
         {
             test.on_request(request, options.urgent, connection);
         }
+    }
+
+    /// Returns whether the successor of a silent connection has been silent for long enough too,
+    /// and this request is worth another one.
+    #[inline]
+    fn is_silent_again(&self, now: Instant, request: &Request, options: SendOptions) -> bool {
+        if !self.silence.is_server_silent() {
+            return false;
+        }
+        let Some(since) = self.connections.current().and_then(Pipeline::silent_since) else {
+            return false;
+        };
+
+        let is_cleanup = request.role == Role::Release && options.lease == LeaseStage::NotAcquired;
+        let timeout = request.deadline.saturating_since(now);
+        !is_cleanup && now.saturating_since(since) >= self.silence.at(now).max(timeout)
     }
 
     /// Returns the sink of a request that its caller does not wait for any more. If the request was
@@ -467,10 +556,16 @@ impl<S> NodeMachine<S> {
         let Some(mut replies) = connection.take_batch(now, batch.number, result) else {
             return;
         };
-        self.dial_delay.on_reply(now, replies.took());
+
+        let current_works = self.is_managed_current(generation) && replies.broken().is_none();
+        if current_works || was_stalled {
+            self.silence.end_backoff();
+        }
+        if replies.broken().is_none() {
+            self.silence.on_reply(now, replies.took());
+        }
 
         // A reply on the current connection passes its test.
-        let current_works = self.is_managed_current(generation) && replies.broken().is_none();
         if current_works && self.phase.idle_test().is_some() {
             self.resume(now);
         }
@@ -490,6 +585,7 @@ impl<S> NodeMachine<S> {
             _ => self.close_finished(),
         }
 
+        self.review_held_back(now);
         self.update_evidence(now, batch, replies.take_confirmation());
 
         // These replies may have made room for pending releases that did not fit before.
@@ -611,7 +707,9 @@ impl<S> NodeMachine<S> {
             Phase::Up => self.connections.current_mut(),
             _ => None,
         };
-        self.releases.send_due(now, connection, room, &mut self.out);
+        let is_server_silent = self.silence.is_server_silent();
+        self.releases
+            .send_due(now, connection, room, is_server_silent, &mut self.out);
     }
 }
 
@@ -669,7 +767,7 @@ impl<S> NodeMachine<S> {
         let timeouts = [
             written,
             dial,
-            self.waiting.next_timeout(&self.phase),
+            self.waiting.next_timeout(now, &self.phase),
             self.health.reply_due(),
             self.kind.as_sentinel().and_then(SentinelState::next_review),
             self.phase.idle_test().and_then(IdleTest::fails_at),
@@ -704,43 +802,51 @@ impl<S> NodeMachine<S> {
         }
 
         if is_replaceable && is_late {
-            self.releases.on_stalled();
             self.disconnect(now, LeaveReason::Stalled);
         }
     }
 
-    /// Lets the timeouts that have passed count from the last reply. A server that is only behind
-    /// still replies, and another connection and copies of the releases would add to its work.
+    /// Lets the timeouts that have passed count from the start of the silence. If the server is only
+    /// behind, another connection and copies of the releases would add to its work.
     fn extend_timeouts(&mut self, now: Instant) {
         let Some(connection) = self.connections.current_mut() else {
             return;
         };
-        let Some(replied_at) = connection.replied_at() else {
-            return;
-        };
+        // If nothing has been written yet, this process is late and not the server.
+        let silent_since = connection.silent_since().unwrap_or(now);
+        let at_least = self.silence.without_new_request(now);
 
         let had_late_request = self.waiting.has_late_request(now);
         for entry in connection.entries_mut().chain(self.waiting.entries_mut()) {
-            entry.extend_timeout_if_late(now, replied_at);
+            entry.extend_timeout_if_late(now, silent_since, at_least);
         }
 
         // Such a server is also spared the requests whose callers have stopped waiting. Releases
-        // stay, because they still free their keys.
+        // still free their keys, and renewals still count.
         let is_only_behind = had_late_request && !self.waiting.has_late_request(now);
         if is_only_behind {
-            let is_useless = |it: &Request| it.role != Role::Release && now >= it.deadline;
+            let is_useless =
+                |it: &Request| matches!(it.role, Role::Acquire | Role::Other) && now >= it.deadline;
             self.fail_waiting(now, &Cause::new(CauseKind::Timeout), is_useless);
         }
     }
 
-    /// Fails the requests that have no connection by their deadline.
+    /// Fails the requests that are held back or have no connection at their deadline.
     fn expire_waiting(&mut self, now: Instant) {
+        for entry in self.waiting.take_expired_held(now) {
+            self.fail_held_back(now, entry);
+        }
         if self.phase.is_up() || self.waiting.is_empty() {
             return;
         }
 
-        let cause = self.why_no_reply();
-        self.fail_waiting(now, &cause, |request| now >= request.deadline);
+        // A renewal counts even if it is late, so it waits on for a connection that may be slow.
+        let keeps_renewals = self.connections.late().is_some();
+        let has_expired = |request: &Request| {
+            let is_kept = keeps_renewals && request.role == Role::Extend;
+            now >= request.deadline && !is_kept
+        };
+        self.fail_waiting(now, &self.why_no_reply(), has_expired);
     }
 
     /// Takes the node down if the test of its idle connection has failed.
@@ -773,17 +879,15 @@ impl<S> NodeMachine<S> {
             Phase::Connecting if self.dialer.is_running() => {
                 self.dialer.progress().explain(Problem::StillConnecting)
             }
-            Phase::Connecting | Phase::TestingIdle(_) => Cause::described(
-                CauseKind::Timeout,
-                "waiting for the reply to an earlier command",
-            ),
+            Phase::Connecting | Phase::TestingIdle(_) => behind_earlier_command(),
+            Phase::Up if self.silence.is_repeated() => Problem::NoReply.cause(),
             _ => Cause::new(CauseKind::Timeout),
         }
     }
 
-    /// Asks for a timeout for the waiting requests, after the node has lost its connection.
+    /// Asks for a timeout for the waiting requests, after the phase has changed.
     fn wake_for_waiting(&mut self) {
-        if let Some(deadline) = self.waiting.next_timeout(&self.phase) {
+        if let Some(deadline) = self.waiting.next_timeout(Instant::EPOCH, &self.phase) {
             self.out.wake_at(deadline);
         }
     }
@@ -851,7 +955,7 @@ impl<S> NodeMachine<S> {
         }
 
         self.dialer.on_ended();
-        self.dial_delay
+        self.silence
             .on_dialled(now, now.saturating_since(dial_began));
 
         let generation = self.replace_connection(now, resolved);
@@ -983,8 +1087,16 @@ impl<S> NodeMachine<S> {
         };
         self.host.on_opened(resolved, late);
 
+        // After a silence, renewals must not wait for the reply to the first request.
+        let mut mode = self.backoff.mode();
+        let follows_silence = !self.phase.is_up() && self.connections.late().is_some();
+        if follows_silence {
+            self.silence.on_replaced(now, &mut self.jitter);
+            mode = Mode::Batches;
+        }
+
         self.leave(now, LeaveReason::Replaced);
-        let generation = self.connections.open(self.backoff.mode());
+        let generation = self.connections.open(mode);
         self.close_finished();
 
         // The last connection may be dead if it was under test, so its releases are sent again.
@@ -1006,12 +1118,11 @@ impl<S> NodeMachine<S> {
             self.dialer.cancel(&mut self.out);
         }
 
-        // Requests past their deadline fail first: once the node is up, they would be written.
-        self.expire_waiting(now);
         self.phase = Phase::Up;
         self.mark_used(now);
 
         self.waiting.restart_timeouts(now);
+        self.wake_for_waiting();
         self.send_pending_releases(now);
     }
 
@@ -1029,7 +1140,7 @@ impl<S> NodeMachine<S> {
     fn needs_idle_test(&self, now: Instant) -> bool {
         self.age.needs_idle_test(now)
             && self.waiting.is_empty()
-            && self.connections.current().is_some_and(Pipeline::is_idle)
+            && self.connections.current().is_some_and(|it| it.len() == 0)
     }
 
     /// Begins the test of the current connection, and plans a dial in case it does not reply.
@@ -1040,7 +1151,7 @@ impl<S> NodeMachine<S> {
         connection.mark_untested();
         self.phase = Phase::TestingIdle(IdleTest::new(now));
 
-        let delay = IdleTest::dial_delay(now, request).max(self.dial_delay.at(now));
+        let delay = IdleTest::dial_delay(now, request).max(self.silence.at(now));
         self.ensure_dial(now, delay);
     }
 
@@ -1077,37 +1188,24 @@ impl<S> NodeMachine<S> {
 impl<S> NodeMachine<S> {
     /// Closes a connection that has broken, and dials if requests depend on it.
     fn on_broken(&mut self, now: Instant, generation: u64, cause: Cause) {
-        let was_stalled = self.connections.stalled() == Some(generation);
-        let Some(retired) = self.connections.take_retired(generation) else {
+        match self.connections.take_retired(generation) {
+            Some(retired) => self.close_connection(now, retired, &cause),
             // It is not retired, so it is the current connection.
-            self.disconnect(now, LeaveReason::Broken(cause));
-            return;
-        };
-        self.close_connection(now, retired, &cause);
-
-        // The dial may have been delayed to wait for a reply on this connection.
-        if was_stalled && self.phase == Phase::Connecting {
-            self.ensure_dial(now, Duration::ZERO);
+            None => self.disconnect(now, LeaveReason::Broken(cause)),
         }
     }
 
     /// Leaves the current connection, which has broken or stalled. Requests wait for the next one.
-    /// But if it has never replied, and follows another failure, the node is down.
+    /// But if it has broken without any reply, and follows another failure, the node is down.
     fn disconnect(&mut self, now: Instant, reason: LeaveReason) {
         // A connection under test is not counted: it may have been dropped only for being idle.
         let has_never_replied = self.phase.is_up() && self.connections.replied_at().is_none();
         self.phase = Phase::Connecting;
         self.leave(now, reason.clone());
 
-        // A stalled connection may still reply, which saves the dial.
-        let delay = match self.connections.stalled() {
-            Some(_) => self.dial_delay.at(now),
-            None => Duration::ZERO,
-        };
-
         if has_never_replied {
-            if self.backoff.has_failed() {
-                self.go_down_for(now, reason.to_outage(), delay);
+            if self.backoff.has_failed() && reason != LeaveReason::Stalled {
+                self.go_down(now, reason.to_outage());
                 return;
             }
             self.backoff.on_failure();
@@ -1117,23 +1215,21 @@ impl<S> NodeMachine<S> {
             LeaveReason::Broken(cause) if has_never_replied => self.report_down(now, cause),
             // A server or a proxy may close a connection that has worked, without any outage.
             LeaveReason::Broken(_) => {}
+            LeaveReason::Stalled if self.silence.is_server_silent() => {
+                self.report_down(now, reason.to_outage());
+            }
             LeaveReason::Stalled | LeaveReason::Replaced => {
                 self.report_down(now, Cause::new(CauseKind::Timeout));
             }
         }
 
         self.wake_for_waiting();
-        self.ensure_dial(now, delay);
+        self.ensure_dial(now, Duration::ZERO);
     }
 
     /// Fails the requests that wait, and later ones. Unless a dial is running, the next follows
     /// after a random pause.
     fn go_down(&mut self, now: Instant, cause: Cause) {
-        self.go_down_for(now, cause, Duration::ZERO);
-    }
-
-    /// Does the same as [`go_down`](Self::go_down), with a pause of at least `min_pause`.
-    fn go_down_for(&mut self, now: Instant, cause: Cause, min_pause: Duration) {
         self.phase = Phase::Down(cause.clone());
         self.leave(now, LeaveReason::Replaced);
         self.fail_waiting(now, &cause, |_| true);
@@ -1141,7 +1237,7 @@ impl<S> NodeMachine<S> {
 
         self.backoff.on_failure();
         let pause = self.backoff.draw_pause(&mut self.jitter);
-        self.ensure_dial(now, pause.max(min_pause));
+        self.ensure_dial(now, pause);
     }
 
     /// Closes the connections if the host name has left their server, because other clients do not
@@ -1167,8 +1263,11 @@ impl<S> NodeMachine<S> {
         };
         self.out
             .push(Output::Left(connection.generation(), reason.clone()));
+        // Only the backlog of the current connection holds requests back.
+        self.review_held_back(now);
 
         if let LeaveReason::Broken(cause) = &reason {
+            self.silence.end_backoff();
             self.close_connection(now, connection, cause);
             return;
         }
@@ -1192,6 +1291,7 @@ impl<S> NodeMachine<S> {
 
     /// Closes all connections, because their server has been replaced.
     fn close_all(&mut self, now: Instant, cause: &Cause) {
+        self.silence.end_backoff();
         for connection in self.connections.take_all_retired() {
             self.close_connection(now, connection, cause);
         }
@@ -1216,6 +1316,13 @@ impl<S> NodeMachine<S> {
             self.finish(now, ended);
         }
     }
+}
+
+fn behind_earlier_command() -> Cause {
+    Cause::described(
+        CauseKind::Timeout,
+        "waiting for the reply to an earlier command",
+    )
 }
 
 /// The parts that tests read.

@@ -333,14 +333,17 @@ impl World {
         assert!(self.machine.next_timeout().is_none_or(|at| at > self.now()));
         let is_up = self.machine.phase().is_up();
         let waiting = self.machine.waiting().entries();
-        let ends = waiting.iter().map(|entry| match entry.timeout {
+        // A renewal waits on for a connection that may only be slow.
+        let waiting = waiting.iter().filter(|it| it.request.role != Role::Extend);
+        let ends = waiting.map(|entry| match entry.timeout {
             Some(timeout) if is_up => timeout,
             _ => entry.request.deadline,
         });
         let is_late = ends.min().is_some_and(|end| end <= self.now());
         assert!(
             !is_late || self.is_unmanaged,
-            "a request waits beyond its deadline"
+            "a request waits beyond its deadline in {:?}",
+            self.machine.phase()
         );
     }
 

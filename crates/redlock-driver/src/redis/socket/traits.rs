@@ -11,15 +11,16 @@ use futures_util::future::{BoxFuture, join_all};
 use super::pushes::PushSender;
 use super::route::{LookUp, Route};
 use crate::redis::codec::PackedPipeline;
+use crate::request::MAX_WINDOW;
 use crate::runtime::Runtime;
 
 /// The most commands that are in flight on one connection at any time.
-pub const MAX_UNANSWERED: usize = 2 * ROOM_FOR_ACQUIRES;
+pub const MAX_UNANSWERED: usize = 4 * MAX_WINDOW;
 
-/// The most commands in flight behind which an acquire is still sent. Extensions and deletes have
-/// more room. A manager sends no more than its quorum replies to, so this bounds the memory for a
-/// node that is slower than the others.
-pub(crate) const ROOM_FOR_ACQUIRES: usize = 8_192;
+/// The most commands in flight behind which an acquire is still sent: a window of acquires, and the
+/// releases of the two before it. Extensions and deletes have more room. A manager sends no more
+/// than its quorum replies to, so this bounds the memory for a node that is slower than the others.
+pub(crate) const ROOM_FOR_ACQUIRES: usize = 3 * MAX_WINDOW;
 
 /// A runtime that can connect to a Redis server, so that nodes can be named by URL.
 ///

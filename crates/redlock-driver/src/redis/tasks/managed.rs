@@ -88,7 +88,11 @@ impl<R: Connect> ManagedConnection<R> {
     }
 
     pub(crate) fn handle_timeout(&self) {
-        self.0.input(NodeMachine::handle_timeout);
+        self.0.handle_timeout();
+    }
+
+    pub(crate) fn read_until(&self, now: Instant) -> Instant {
+        self.0.lock().read_until(now)
     }
 
     /// Opens one more connection, for queries that must not delay a lease.

@@ -4,6 +4,7 @@
 //! uses a connection of the user, and the future of each request makes its own calls.
 
 mod dial;
+mod lag_rules;
 mod last_connection;
 mod managed;
 mod node_task;

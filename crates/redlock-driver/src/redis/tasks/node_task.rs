@@ -190,7 +190,11 @@ impl<R: Connect> NodeTask<R> {
         loop {
             self.poll_queries(cx);
             if poll_some(&mut self.timer, cx).is_some() {
-                shared.input(NodeMachine::handle_timeout);
+                let now = shared.runtime.now();
+                if let Some(task) = &mut shared.lock().task {
+                    task.on_timer_fired(now);
+                }
+                shared.handle_timeout();
             }
 
             let mut state = shared.lock();
@@ -201,24 +205,20 @@ impl<R: Connect> NodeTask<R> {
             }
 
             let next = state.machine.next_timeout();
+            let awaits_reply = state.machine.unanswered() > 0;
             let Some(task) = &mut state.task else {
                 return state;
             };
-            // The shared state has the deadline of `self.timer`, so that callers can tell whether
-            // they must wake the task for an earlier timeout.
-            if self.timer.is_none() {
-                task.set_timer(None);
-            }
 
             // The timer is replaced only if it would fire too late. One that is too early stays,
             // because most timeouts are moved on before they are due. The next round polls a new
             // one.
-            let Some(next) = next.filter(|next| task.would_wake_after(*next)) else {
+            let Some(next) = next.filter(|next| task.needs_timer_for(*next)) else {
                 return state;
             };
-            task.set_timer(Some(next));
+            let deadline = task.set_timer(shared.runtime.now(), next, awaits_reply);
             drop(state);
-            self.timer = Some(Box::pin(shared.runtime.sleep_until(next)));
+            self.timer = Some(Box::pin(shared.runtime.sleep_until(deadline)));
         }
     }
 

@@ -113,6 +113,15 @@ impl<R: Connect> Shared<R> {
         output
     }
 
+    /// Lets the machine judge the timeouts up to which the task has read the replies.
+    pub(super) fn handle_timeout(&self) {
+        let now = self.runtime.now();
+        let mut state = self.lock();
+        let read_until = state.read_until(now);
+        state.machine.handle_timeout(read_until);
+        Self::unlock(state, now);
+    }
+
     /// Lets the cluster take the requests that belong to another primary.
     pub(super) fn reroute(&self) {
         let Some(router) = &self.router else {
@@ -133,6 +142,7 @@ impl<R: Connect> Shared<R> {
     pub(super) fn unlock(mut state: Locked<'_, R>, now: Instant) {
         let mut replies = VecDeque::new();
         state.machine.take_replies(&mut replies);
+        state.note_next_timeout(now);
         let waker = state.take_waker_if_needed();
         drop(state);
         if let Some(waker) = waker {
@@ -207,7 +217,21 @@ impl<C> ManagedState<C> {
         }
         machine
             .next_timeout()
-            .is_some_and(|next| task.would_wake_after(next))
+            .is_some_and(|next| task.needs_timer_for(next))
+    }
+
+    /// Returns up to when the task has read the replies that had arrived.
+    pub(super) fn read_until(&self, now: Instant) -> Instant {
+        self.task.as_ref().map_or(now, |task| task.read_until(now))
+    }
+
+    #[inline]
+    fn note_next_timeout(&mut self, now: Instant) {
+        if let Some(task) = &mut self.task
+            && let Some(timeout) = self.machine.next_timeout()
+        {
+            task.on_next_timeout(now, timeout);
+        }
     }
 
     /// Returns whether a task has to be started before a request can be sent.

@@ -6,6 +6,7 @@ use std::task::Waker;
 
 use redlock_core::Instant;
 
+use super::lag_rules::TaskLag;
 use super::replies::BatchCall;
 use crate::redis::rules::pipeline::BatchId;
 
@@ -21,6 +22,7 @@ pub(super) struct TaskState<C> {
     has_missed_call: bool,
     /// The deadline of the task's timer.
     wakes_at: Option<Instant>,
+    lag: TaskLag,
     /// `None` while the task runs or is woken already.
     waker: Option<Waker>,
 }
@@ -40,6 +42,7 @@ impl<C> TaskState<C> {
             polls: 0,
             has_missed_call: false,
             wakes_at: None,
+            lag: TaskLag::new(),
             waker: None,
         }
     }
@@ -97,14 +100,42 @@ impl<C> TaskState<C> {
         calls.append(&mut self.new_calls);
     }
 
-    pub(super) const fn set_timer(&mut self, deadline: Option<Instant>) {
-        self.wakes_at = deadline;
+    /// Returns the deadline of a new timer for the machine's next `timeout`.
+    pub(super) fn set_timer(
+        &mut self,
+        now: Instant,
+        timeout: Instant,
+        awaits_reply: bool,
+    ) -> Instant {
+        let deadline = self.lag.plan_turn(now, timeout, awaits_reply);
+        self.wakes_at = Some(deadline);
+        deadline
     }
 
-    /// Returns whether the timer would wake the task later than at `deadline`, or never.
+    pub(super) fn on_timer_fired(&mut self, now: Instant) {
+        self.wakes_at = None;
+        self.lag.on_timer_fired(now);
+    }
+
+    /// Notes since when the task should have set its timer, if this timeout needs a new one.
     #[inline]
-    pub(super) fn would_wake_after(&self, deadline: Instant) -> bool {
-        self.wakes_at.is_none_or(|at| deadline < at)
+    pub(super) fn on_next_timeout(&mut self, now: Instant, timeout: Instant) {
+        if self.needs_timer_for(timeout) {
+            self.lag.on_timer_needed(now);
+        }
+    }
+
+    /// Returns whether there is no timer, or it would fire too late for this timeout.
+    #[inline]
+    pub(super) fn needs_timer_for(&self, timeout: Instant) -> bool {
+        match self.wakes_at {
+            None => true,
+            Some(wakes_at) => timeout < wakes_at && !self.lag.is_catching_up(),
+        }
+    }
+
+    pub(super) fn read_until(&self, now: Instant) -> Instant {
+        self.lag.read_until(now)
     }
 
     /// Notes that the task has nothing to do until it is woken.

@@ -9,6 +9,17 @@ pub(crate) fn pause(failures: u32, longest: Duration, random: u64) -> Duration {
     part_of(ceiling(failures).min(longest), random)
 }
 
+/// Returns how long a connection may be silent after this many others have been: a random time of
+/// 1.5 to 2 s after the first, and then of 2 to 2.5 s. A longer one would delay calls after the end
+/// of a partition.
+pub(crate) fn after_silence(silent_connections: u32, random: u64) -> Duration {
+    let shortest = match silent_connections {
+        0 | 1 => Duration::from_millis(1_500),
+        _ => Duration::from_secs(2),
+    };
+    shortest + part_of(NEEDED, random)
+}
+
 /// The longest pause after this many failures. It doubles with each failure.
 fn ceiling(failures: u32) -> Duration {
     let doubled = 1_u32

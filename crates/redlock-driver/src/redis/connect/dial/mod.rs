@@ -25,7 +25,7 @@ use redlock_core::{Cause, ConnectStep, Instant, Problem};
 use self::attempt_rules::PathId;
 pub(crate) use self::attempt_rules::{Progress, Steps};
 pub use self::dns::{Resolved, Resolver};
-use crate::runtime::{Runtime, lock, timeout};
+use crate::runtime::{Runtime, lock, random_seed, timeout};
 
 /// One attempt of a dial. On a cluster or behind sentinels it may connect to several servers.
 #[derive(Clone)]
@@ -183,7 +183,14 @@ pub(crate) async fn within<T, F: Future<Output = Result<T, Cause>>>(
         running.push(RunningAttempt { number, future });
         number += 1;
 
-        let next_start = runtime.now().saturating_add(CONNECT_TIMEOUT).min(deadline);
+        // If the server accepts connections and does not reply, further ones add to its backlog.
+        let mut pause = CONNECT_TIMEOUT;
+        if progress.has_connected() {
+            let random = random_seed(runtime).unwrap_or_default();
+            pause = backoff::after_silence(number - 1, random);
+        }
+
+        let next_start = runtime.now().saturating_add(pause).min(deadline);
         let ended = poll_fn(|cx| poll_attempts(progress, &mut running, cx));
         if let Some(result) = timeout::timeout_at(runtime, next_start, ended).await {
             return result;

@@ -2,8 +2,8 @@
 
 pub(super) mod age;
 pub(super) mod backoff;
-pub(super) mod dial_delay;
 pub(super) mod dialer;
 pub(super) mod host_name;
 pub(super) mod idle;
 pub(super) mod set;
+pub(super) mod silence;

@@ -75,8 +75,12 @@ impl<S> ConnectionSet<S> {
     /// Takes out the current connection. The next one begins with what it knows of the server.
     pub(crate) fn take_current(&mut self, reason: &LeaveReason) -> Option<Pipeline<S>> {
         let connection = self.current.take()?;
+        let is_silent =
+            *reason == LeaveReason::Stalled || connection.liveness() == Liveness::Untested;
         self.capabilities = match reason {
             LeaveReason::Broken(_) => connection.capabilities().for_next_connection(),
+            // The texts of scripts would more than double what a server gets that is behind.
+            _ if is_silent => connection.capabilities().clone(),
             LeaveReason::Stalled | LeaveReason::Replaced => {
                 connection.capabilities().for_replacement()
             }

@@ -137,13 +137,17 @@ impl<S> Entry<S> {
         self.timeout.is_some_and(|timeout| now >= timeout)
     }
 
-    /// If its timeout has passed, lets it count from the last reply of the server instead.
-    pub(crate) fn extend_timeout_if_late(&mut self, now: Instant, replied_at: Instant) {
-        if let Some(timeout) = self.timeout
-            && now >= timeout
-        {
-            let extended = replied_at.saturating_add(self.reply_timeout);
-            self.timeout = Some(timeout.max(extended));
+    /// If its timeout has passed, lets it count from the start of the server's silence instead, and
+    /// last for `at_least`.
+    pub(crate) fn extend_timeout_if_late(
+        &mut self,
+        now: Instant,
+        silent_since: Instant,
+        at_least: Duration,
+    ) {
+        if self.is_late(now) {
+            let silence = self.reply_timeout.max(at_least);
+            self.timeout = Some(silent_since.saturating_add(silence));
         }
     }
 

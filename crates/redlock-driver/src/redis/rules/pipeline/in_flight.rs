@@ -69,6 +69,11 @@ impl<S> InFlightBatches<S> {
         self.batches.is_empty()
     }
 
+    #[inline]
+    pub(super) fn oldest_written_at(&self) -> Option<Instant> {
+        Some(self.batches.front()?.written_at)
+    }
+
     pub(super) fn count_batches(&self) -> usize {
         self.batches.len()
     }

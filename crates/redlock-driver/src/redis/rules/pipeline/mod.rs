@@ -530,6 +530,18 @@ impl<S> Pipeline<S> {
         self.replied_at
     }
 
+    /// Returns when the oldest command without a reply was written, even if its caller has gone.
+    #[inline]
+    pub(crate) fn oldest_written_at(&self) -> Option<Instant> {
+        self.in_flight.oldest_written_at()
+    }
+
+    /// Returns since when the server has owed a reply, and has sent none.
+    pub(crate) fn silent_since(&self) -> Option<Instant> {
+        let written_at = self.oldest_written_at()?;
+        Some(self.replied_at.map_or(written_at, |at| at.max(written_at)))
+    }
+
     /// Returns whether a confirmation query has been written, and has no reply.
     pub(crate) fn awaits_confirmation(&self) -> bool {
         self.confirming_since().is_some()

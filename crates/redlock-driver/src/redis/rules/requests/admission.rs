@@ -9,7 +9,7 @@ use redlock_core::{Cause, CauseKind, Instant};
 use super::repeated_releases::{PendingReleases, RELEASE_TIMEOUT};
 use crate::redis::rules::pipeline::Entry;
 use crate::redis::socket::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
-use crate::request::{Request, RequestId, Role, SendOptions};
+use crate::request::{MAX_WINDOW, Request, RequestId, Role, SendOptions};
 
 /// The id of the last request. Ids grow, from 1.
 pub(crate) enum RequestIds {
@@ -59,6 +59,23 @@ pub(crate) fn start_timeout<S>(
     Ok(timeout)
 }
 
+/// Returns whether a request waits unwritten, while the oldest command on the connection has had no
+/// reply for the time `backlog`. It would get none in time either, and only delay the renewals.
+#[inline]
+pub(crate) fn must_hold_back<S>(entry: &Entry<S>, backlog: Duration) -> bool {
+    if backlog < entry.reply_timeout {
+        return false;
+    }
+
+    let request = &entry.request;
+    match request.role {
+        Role::Acquire => !request.is_repair,
+        // The scripts of queues and waiting lines must keep their order, and have their own bounds.
+        Role::Other => !request.is_script(),
+        Role::Extend | Role::Release => false,
+    }
+}
+
 /// Returns the number of unanswered requests at which a node refuses this one.
 #[inline]
 pub(crate) fn max_unanswered<S>(request: &Request, releases: &PendingReleases<S>) -> usize {
@@ -70,7 +87,7 @@ pub(crate) fn max_unanswered<S>(request: &Request, releases: &PendingReleases<S>
         Role::Release | Role::Extend => MAX_UNANSWERED,
         Role::Acquire => ROOM_FOR_ACQUIRES,
         // Reads and scripts without a lease must leave room for acquires and renewals.
-        Role::Other => ROOM_FOR_ACQUIRES / 4,
+        Role::Other => MAX_WINDOW,
     }
 }
 
@@ -99,6 +116,6 @@ mod tests {
         let requests = [read, set(1, 1), extend(1, 1), delete(1, 1)];
 
         let limits = requests.map(|request| max_unanswered(&request, &releases));
-        assert_eq!(limits, [2_048, 8_192, 16_384, 16_384]);
+        assert_eq!(limits, [4_096, 12_288, 16_384, 16_384]);
     }
 }

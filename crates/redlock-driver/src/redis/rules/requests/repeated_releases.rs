@@ -10,7 +10,7 @@
 //!
 //! A *repair* is an acquire that stores the token of a held lease at a node that lacks it.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 use std::time::Duration;
 
@@ -33,15 +33,13 @@ use crate::request::{Request, RequestId, Role};
 pub(crate) struct PendingReleases<S> {
     /// The oldest first.
     pending: VecDeque<PendingRelease<S>>,
-    /// Some pending releases are due, and wait for room on the connection.
+    /// Some pending releases are due, and wait for room or for a reply on the connection.
     lacks_room: bool,
-    /// A release is repeated only behind fewer requests than this. Replies in time raise it.
-    max_ahead: usize,
     /// How many releases the server has replied to.
     confirmed: u64,
     /// The tokens whose only acquire the node has certainly not executed. A lease sends its
     /// releases to every node, but these leave nothing behind if they fail.
-    refused: BTreeSet<Token>,
+    refused: BTreeMap<Token, Refusal>,
     /// The longest ttl of all acquires and extensions so far.
     max_ttl: Duration,
     /// Set if a replica may take the place of the server.
@@ -53,6 +51,13 @@ struct PendingRelease<S> {
     due_at: Instant,
     give_up_at: Instant,
     entry: Entry<S>,
+}
+
+/// Why an acquire was not executed.
+#[derive(PartialEq, Eq)]
+enum Refusal {
+    Unsent,
+    ByServer,
 }
 
 /// What follows one try of a request.
@@ -79,9 +84,8 @@ impl<S> PendingReleases<S> {
         Self {
             pending: VecDeque::new(),
             lacks_room: false,
-            max_ahead: MAX_UNANSWERED,
             confirmed: 0,
-            refused: BTreeSet::new(),
+            refused: BTreeMap::new(),
             max_ttl: Duration::ZERO,
             recent: may_fail_over.then(RecentReleases::default),
         }
@@ -133,7 +137,11 @@ impl<S> PendingReleases<S> {
         if self.refused.len() >= MAX_REFUSED {
             self.refused.clear();
         }
-        self.refused.insert(token);
+        let refusal = match ended.reply() {
+            Ok(_) => Refusal::ByServer,
+            Err(_) => Refusal::Unsent,
+        };
+        self.refused.insert(token, refusal);
     }
 
     /// Records the result of a release, and returns whether it needs another try.
@@ -150,15 +158,10 @@ impl<S> PendingReleases<S> {
             return AfterTry::Done;
         }
 
-        // A late reply does not get here, because a copy has taken the place of its release.
-        if ended.reply().is_ok() {
-            self.max_ahead = MAX_UNANSWERED.min(self.max_ahead + 1);
-        }
-
         let Some(token) = entry.request.token else {
             return AfterTry::Done;
         };
-        let was_never_stored = self.refused.remove(&token);
+        let was_never_stored = self.refused.remove(&token).is_some();
         if was_never_stored {
             return AfterTry::Done;
         }
@@ -179,7 +182,13 @@ impl<S> PendingReleases<S> {
     pub(crate) fn is_needless(&self, release: &Request) -> bool {
         release
             .token
-            .is_some_and(|token| self.refused.contains(&token))
+            .is_some_and(|token| self.refused.contains_key(&token))
+    }
+
+    /// Returns whether this is a release whose acquire has never left the client.
+    pub(crate) fn follows_unsent_acquire(&self, request: &Request) -> bool {
+        let token = request.token_of(Role::Release);
+        token.is_some_and(|token| self.refused.get(&token) == Some(&Refusal::Unsent))
     }
 
     /// Returns how many releases the server has replied to.
@@ -278,26 +287,20 @@ impl<S> PendingReleases<S> {
         }
     }
 
-    /// Begins with few repetitions, because the server may only be behind. If all were sent at
-    /// once, it would be late with these too, and would get them again without end.
-    pub(crate) const fn on_stalled(&mut self) {
-        self.max_ahead = AHEAD_AFTER_STALL;
-    }
-
     /// Puts up to `room` releases that are due on the connection in use, if there is one. Gives up
     /// those whose keys must have expired, and asks for a timeout for the others.
+    ///
+    /// A silent server may have all earlier copies in its backlog, so it gets a probe instead.
     pub(crate) fn send_due(
         &mut self,
         now: Instant,
         mut connection: Option<&mut Pipeline<S>>,
         mut room: usize,
+        is_server_silent: bool,
         out: &mut Outbox<S>,
     ) {
         let next_scan = now.saturating_add(SCAN_INTERVAL);
         self.lacks_room = false;
-        if let Some(connection) = &connection {
-            room = room.min(self.max_ahead.saturating_sub(connection.len()));
-        }
 
         for release in mem::take(&mut self.pending) {
             if now >= release.give_up_at {
@@ -311,10 +314,18 @@ impl<S> PendingReleases<S> {
                 continue;
             };
 
+            let failures = release.entry.repeat.as_ref().map_or(0, |it| it.failures);
+            let awaits_server = is_server_silent && failures >= MAX_TRIES_IN_SILENCE;
+            if awaits_server && connection.len() == 0 {
+                let mut probe = Entry::probe_for(&release.entry.request);
+                probe.reply_timeout = release.entry.reply_timeout;
+                send(now, probe, connection, out);
+            }
+
             if now < release.due_at {
                 out.wake_at(release.due_at);
                 self.pending.push_back(release);
-            } else if room == 0 {
+            } else if room == 0 || awaits_server {
                 self.lacks_room = true;
                 out.wake_at(next_scan);
                 self.pending.push_back(release);
@@ -378,6 +389,7 @@ impl<S> PendingReleases<S> {
             }
 
             let mut entry = Entry::new(RequestId::default(), request, None);
+            entry.reply_timeout = RELEASE_TIMEOUT;
             entry.repeat = Some(Repeat::until(give_up_at));
             self.pending.push_back(PendingRelease {
                 due_at: now,
@@ -443,8 +455,8 @@ fn send<S>(now: Instant, mut entry: Entry<S>, connection: &mut Pipeline<S>, out:
 /// How many releases are pending at most. A manager that is closed releases all its leases at once.
 pub(crate) const MAX_PENDING: usize = 8 * MAX_UNANSWERED;
 
-/// How many releases are repeated at once after a connection has stalled.
-const AHEAD_AFTER_STALL: usize = 16;
+/// How many tries of a release may fail until it waits for a reply from a silent server.
+const MAX_TRIES_IN_SILENCE: u32 = 2;
 
 /// How many refused tokens are remembered: as many as acquires can be in flight.
 const MAX_REFUSED: usize = ROOM_FOR_ACQUIRES;

@@ -36,7 +36,13 @@ fn pending(failures: &[u32], out: &mut Outbox<()>) -> PendingReleases<()> {
 /// Returns how many releases are put on a connection that has this much room.
 fn sent(releases: &mut PendingReleases<()>, now: u64, room: usize) -> usize {
     let mut connection = connection();
-    releases.send_due(at(now), Some(&mut connection), room, &mut Outbox::new());
+    releases.send_due(
+        at(now),
+        Some(&mut connection),
+        room,
+        false,
+        &mut Outbox::new(),
+    );
     connection.len()
 }
 
@@ -126,7 +132,7 @@ fn first_two_repetitions_have_no_pause() {
 fn release_waits_for_a_connection_and_for_room() {
     let out = &mut Outbox::new();
     let releases = &mut pending(&[0; 3], out);
-    releases.send_due(at(0), None, 9, out);
+    releases.send_due(at(0), None, 9, false, out);
 
     assert_eq!(sent(releases, 0, 2), 2);
     assert!(releases.lacks_room());
@@ -155,7 +161,7 @@ fn release_without_a_connection_asks_for_a_timeout_at_its_expiry_but_not_at_once
     for (now, expected) in [(0, 9_000), (8_999, 9_499)] {
         let mut releases = pending(&[0], &mut Outbox::new());
         let out = &mut Outbox::new();
-        releases.send_due(at(now), None, 9, out);
+        releases.send_due(at(now), None, 9, false, out);
 
         assert_eq!(out.timeout(), Some(at(expected)));
     }

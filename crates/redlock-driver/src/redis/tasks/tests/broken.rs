@@ -297,14 +297,20 @@ async fn node_that_accepts_and_never_replies_is_down() {
         (vec!["SET 02".to_owned()], 2)
     );
     after(100).await;
-    let down = node.send_and_wait(&set(3, 300)).now_or_never();
-    assert_eq!(down, Some(not_sent(Problem::NoReply)));
-    after(200).await;
-    prove(&server, &node, 2).await;
+    let third = send(&node, &set(3, 300)).await;
+    assert_eq!(third.await.unwrap(), not_sent(Problem::NoReply));
+    assert_eq!(server.dialled(), 2);
+
+    // After a pause, the next request gets a new connection.
+    after(1_800).await;
+    let sent = send(&node, &set(9, 2_200)).await;
+    server.reply(2, 0, Ok(Value::Okay));
+    assert_eq!(sent.await.unwrap(), Ok(Reply::Ok));
+
     // After a reply, the failures before it do not count.
-    let _third = send(&node, &set(4, 500)).await;
+    let _fourth = send(&node, &set(4, 2_200)).await;
     after(100).await;
-    let fifth = send(&node, &set(5, 1_000)).await;
+    let fifth = send(&node, &set(5, 3_000)).await;
     server.reply(3, 0, Ok(Value::Okay));
     assert_eq!(fifth.await.unwrap(), Ok(Reply::Ok));
 }

@@ -74,7 +74,7 @@ async fn waiting_commands_are_bounded() {
     let deleted = send(&node, &delete(1, 1_000)).await;
     after(50).await;
     settle_all().await;
-    assert_eq!(server.calls(0).len(), ROOM_FOR_ACQUIRES);
+    assert_eq!(server.calls(0).len(), 32 * MAX_BATCH);
     assert!(!deleted.is_finished(), "it waits for the next batch");
     drop((sent, deleted));
 }

@@ -53,7 +53,7 @@ async fn run(runner: &ScriptRunner<FakeServer>, request: &Request, urgent: bool)
     let sent = tokio::spawn(async move {
         reply_to(
             request,
-            |request, sink, _| sender.send(now, request, sink),
+            |request, sink, options| sender.send(now, request, sink, options.lease),
             |id| sender.cancel(id),
         )
         .await
