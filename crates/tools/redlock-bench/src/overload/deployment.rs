@@ -1,6 +1,5 @@
 //! Starts servers with a low capacity, so that this machine can offer ten times as much.
 
-use std::any::Any;
 use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;
@@ -10,6 +9,7 @@ use redlock_etcd::EtcdNode;
 use redlock_tests::harness::{Cluster, EtcdCluster, NarrowLink, Relay, SentinelDeployment, Server};
 use redlock_tokio::{Config, Manager};
 
+use super::servers::{Servers, Throttled};
 use crate::failure::Failure;
 use crate::measure::servers::tls_server;
 use crate::subject;
@@ -18,7 +18,7 @@ use crate::subject;
 pub(super) struct Deployment {
     target: Target,
     managers: usize,
-    _servers: Box<dyn Any>,
+    servers: Box<dyn Servers>,
 }
 
 enum Target {
@@ -50,6 +50,13 @@ impl Deployment {
 
     pub(super) fn single() -> Result<Self, Failure> {
         Ok(Self::behind_links([Server::start()].into()))
+    }
+
+    /// Starts a server behind a link that a few dozen new processes a second fill.
+    pub(super) fn for_processes() -> Result<Self, Failure> {
+        let server = Server::start();
+        let link = NarrowLink::start(server.address(), LINK_RATE / 10);
+        Ok(Self::new(Target::Urls(vec![link.url()]), server))
     }
 
     pub(super) fn redlock() -> Result<Self, Failure> {
@@ -94,13 +101,18 @@ impl Deployment {
                 client,
                 replicas: 1,
             },
-            [primary, replica],
+            (replica, primary),
         ))
     }
 
+    /// Starts a server with TLS and a password.
     pub(super) fn tls() -> Result<Self, Failure> {
         let (server, certificates) = tls_server();
-        let url = format!("rediss://127.0.0.1:{}", link(server.address()).port());
+        redis::cmd("ACL")
+            .arg(&["SETUSER", "locker", "on", ">secret", "~*", "+@all"])
+            .exec(&mut server.server.connection())?;
+        let port = link(server.address()).port();
+        let url = format!("rediss://locker:secret@127.0.0.1:{port}");
 
         let client = Box::new(Client::build_with_tls(url, certificates)?);
         Ok(Self::new(
@@ -108,21 +120,15 @@ impl Deployment {
                 client,
                 replicas: 0,
             },
-            server,
+            server.server,
         ))
     }
 
-    /// Starts a server that runs for about 1 ms in each 100 ms, as under a CPU quota.
-    pub(super) fn cpu_quota() -> Result<Self, Failure> {
-        let server = Arc::new(Server::start());
-        repeat(Arc::downgrade(&server), |server| {
-            server.freeze();
-            thread::sleep(Duration::from_millis(99));
-            server.thaw();
-            thread::sleep(Duration::from_millis(1));
-        });
-
-        Ok(Self::new(Target::Urls(vec![server.url()]), server))
+    /// Starts a server that runs for about this many of each 100 ms, as under a CPU quota.
+    pub(super) fn cpu_quota(millis: u64) -> Result<Self, Failure> {
+        let server = Server::start();
+        let target = Target::Urls(vec![server.url()]);
+        Ok(Self::new(target, throttle(server, millis, 100)))
     }
 
     /// Starts a server whose event loop blocks for 50 ms at a time, as with `appendfsync always` on a slow disk.
@@ -153,15 +159,13 @@ impl Deployment {
 
     /// Starts members that run for a fifth of the time.
     pub(super) fn etcd(members: usize) -> Result<Self, Failure> {
-        let etcd = Arc::new(EtcdCluster::start(members));
-        repeat(Arc::downgrade(&etcd), move |etcd| {
-            (0..members).for_each(|member| etcd.freeze(member));
-            thread::sleep(Duration::from_millis(40));
-            (0..members).for_each(|member| etcd.thaw(member));
-            thread::sleep(Duration::from_millis(10));
-        });
+        let etcd = EtcdCluster::start(members);
+        let target = Target::Etcd(etcd.urls());
+        Ok(Self::new(target, throttle(etcd, 10, 50)))
+    }
 
-        Ok(Self::new(Target::Etcd(etcd.urls()), etcd))
+    pub(super) fn servers(&self) -> &dyn Servers {
+        &*self.servers
     }
 
     /// Returns how many managers share a lasting load.
@@ -188,17 +192,31 @@ impl Deployment {
         }
     }
 
-    fn new(target: Target, servers: impl Any) -> Self {
+    fn new(target: Target, servers: impl Servers + 'static) -> Self {
         Self {
             target,
             managers: 4,
-            _servers: Box::new(servers),
+            servers: Box::new(servers),
         }
     }
 }
 
 fn link(address: &str) -> NarrowLink {
     NarrowLink::start(address, LINK_RATE)
+}
+
+/// Lets servers run for `running` milliseconds of each `period`.
+fn throttle<S: Servers + Send + Sync + 'static>(
+    servers: S,
+    running: u64,
+    period: u64,
+) -> Arc<Throttled<S>> {
+    let throttled = Arc::new(Throttled::new(servers));
+    repeat(Arc::downgrade(&throttled), move |throttled| {
+        throttled.pause(Duration::from_millis(period - running));
+        thread::sleep(Duration::from_millis(running));
+    });
+    throttled
 }
 
 /// Repeats a step in a thread, until the server is dropped.

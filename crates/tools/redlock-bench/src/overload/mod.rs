@@ -3,7 +3,10 @@
 //! Each row runs in a process of its own, so that it inherits no memory and no backlog.
 
 mod deployment;
+mod fleet;
+mod outage;
 mod pod;
+mod servers;
 mod service;
 
 use std::env::current_exe;
@@ -14,6 +17,8 @@ use std::time::Duration;
 use redlock_tests::harness::Server;
 
 use self::deployment::Deployment;
+use self::fleet::Fleet;
+use self::outage::Outage;
 use self::pod::{MAX_THREADS, Work};
 use self::service::Service;
 use crate::failure::Failure;
@@ -39,6 +44,9 @@ enum Row {
         managers: usize,
     },
     Plot,
+    Fleet(Fleet),
+    FleetPlot,
+    Outage(Outage),
 }
 
 #[derive(Clone, Copy)]
@@ -84,6 +92,9 @@ pub(crate) fn main(arguments: &[String]) -> Result<(), Failure> {
                 managers,
             } => burst(start, work, calls, managers).await,
             Row::Plot => plot().await,
+            Row::Fleet(fleet) => fleet.measure().await,
+            Row::FleetPlot => fleet::plot().await,
+            Row::Outage(outage) => outage.measure().await,
         }
     })?;
 
@@ -138,6 +149,14 @@ fn rows() -> Vec<(String, Row)> {
         }
     }
 
+    for (name, fleet) in fleet::ALL {
+        rows.push((format!("fleet, {name}"), Row::Fleet(*fleet)));
+    }
+    for (name, outage) in outage::ALL {
+        rows.push((format!("fleet, {name}"), Row::Outage(outage)));
+    }
+    rows.push(("fleet, served over time".to_owned(), Row::FleetPlot));
+
     rows
 }
 
@@ -145,7 +164,7 @@ async fn recovery(event: Event, work: Work, managers: usize) -> Result<String, F
     let servers: Arc<[Server]> = [Server::start()].into();
     let deployment = Deployment::behind_links(Arc::clone(&servers));
     let service = Service::start(&deployment, work, managers).await?;
-    let leader = service.hold(1).await?;
+    let leader = service.hold(1, Duration::ZERO).await?;
     service.offer(ORDINARY_RATE, 6).await?;
 
     let during = match event {
@@ -177,7 +196,7 @@ async fn recovery(event: Event, work: Work, managers: usize) -> Result<String, F
 async fn sustained(start: Start, work: Work, load: f64) -> Result<String, Failure> {
     let deployment = start()?;
     let service = Service::start(&deployment, work, deployment.managers()).await?;
-    let held = service.hold(100).await?;
+    let held = service.hold(100, Duration::ZERO).await?;
     let capacity = service.capacity().await;
 
     // The managers forget what they have learned from that.
@@ -213,11 +232,7 @@ async fn burst(start: Start, work: Work, calls: usize, managers: usize) -> Resul
 async fn plot() -> Result<String, Failure> {
     let start = async |kind| {
         let deployment = Deployment::single()?;
-        let work = match kind {
-            Kind::Redlock => Work::Run,
-            Kind::Baseline | Kind::Rslock => Work::Cycle(kind, PATIENCE),
-        };
-        let service = Service::start(&deployment, work, 4).await?;
+        let service = Service::start(&deployment, Work::of(kind), 4).await?;
         Ok::<_, Failure>((service, deployment))
     };
     let capacity = start(Kind::Baseline).await?.0.capacity().await;
@@ -253,7 +268,7 @@ const SUSTAINED: [(&str, Start, Work); 15] = [
     ("queue", Deployment::single, Work::Add),
     ("etcd, one member", || Deployment::etcd(1), Work::Run),
     ("etcd, three members", || Deployment::etcd(3), Work::Run),
-    ("server's processor", Deployment::cpu_quota, Work::Run),
+    ("server's processor", || Deployment::cpu_quota(1), Work::Run),
     ("server's disk", Deployment::slow_disk, Work::Run),
     ("client's processor", Deployment::unlimited, Work::Compute),
 ];

@@ -13,7 +13,7 @@ use super::pod::{IsHeld, Pod, Work};
 use crate::failure::Failure;
 use crate::measure::memory::resident;
 
-/// Each request locks a resource of its own. The pods take turns.
+/// The pods take turns at the requests.
 pub(super) struct Service {
     pods: Vec<Pod>,
     begun: AtomicU64,
@@ -48,10 +48,17 @@ impl Service {
         }))
     }
 
-    /// Acquires this many leases that are renewed.
-    pub(super) async fn hold(&self, count: usize) -> Result<Vec<IsHeld>, Failure> {
+    /// Acquires this many leases that are renewed, and begins one in each `interval`.
+    pub(super) async fn hold(
+        &self,
+        count: usize,
+        interval: Duration,
+    ) -> Result<Vec<IsHeld>, Failure> {
         let pods = (0..count).zip(self.pods.iter().cycle());
-        let held = join_all(pods.map(|(number, pod)| pod.hold(format!("leader:{number}"))));
+        let held = join_all(pods.map(async |(number, pod)| {
+            sleep(interval * number as u32).await;
+            pod.hold(format!("leader:{number}")).await
+        }));
         held.await.into_iter().collect()
     }
 
@@ -124,7 +131,7 @@ impl Service {
     async fn request(self: Arc<Self>) {
         let number = self.begun.fetch_add(1, Ordering::Relaxed);
         let pod = &self.pods[number as usize % self.pods.len()];
-        if pod.serve(format!("order:{number:07}")).await {
+        if pod.serve(number).await {
             self.served.fetch_add(1, Ordering::Relaxed);
         }
     }

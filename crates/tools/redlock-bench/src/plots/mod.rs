@@ -1,6 +1,7 @@
 //! The plots of `docs/internals/benchmarks.md`.
 
 pub(crate) mod cycles;
+pub(crate) mod fleet;
 pub(crate) mod overload;
 pub(crate) mod svg;
 pub(crate) mod waiting;

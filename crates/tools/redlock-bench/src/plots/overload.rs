@@ -52,7 +52,7 @@ pub(crate) fn draw(points: &[Served]) -> Result<String, fmt::Error> {
     svg::end(svg, 305.0, &LEGEND)
 }
 
-const LEGEND: [(Kind, &str); 3] = [
+pub(super) const LEGEND: [(Kind, &str); 3] = [
     (Kind::Redlock, "redlock"),
     (Kind::Rslock, "rslock"),
     (Kind::Baseline, "bare commands"),
