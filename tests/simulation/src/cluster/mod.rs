@@ -1,5 +1,6 @@
 //! Runs managers on a Redis Cluster, while primaries are replaced and slots move.
 
+mod lost_replies;
 mod probes;
 mod stale_maps;
 
