@@ -5,6 +5,7 @@ mod service;
 
 use futures_util::future::join;
 
+pub(crate) use self::service::REFUSAL;
 use self::service::{Call, Service};
 use crate::choices::{Millis, duration};
 use crate::scenario::NodeFault;

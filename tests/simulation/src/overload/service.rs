@@ -161,4 +161,4 @@ impl Tally {
     }
 }
 
-const REFUSAL: &str = "this client has more calls than the server can take";
+pub(crate) const REFUSAL: &str = "this client has more calls than the server can take";

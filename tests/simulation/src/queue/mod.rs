@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use redlock_claims::{Claims, Counts};
 use redlock_core::{Config, Renewal};
 
-use self::worker::{Ledger, Worker};
+use self::worker::{HeldBack, Ledger, Worker};
 use crate::choices::{Choices, duration};
 use crate::run::{check_no_leak, end_faults, simulate};
 use crate::scenario::{CommandFault, Feature, NodeFault, Scenario};
@@ -23,11 +23,14 @@ use crate::world::state::Report;
 #[test]
 fn queue_passes_all_checks() {
     let scripts = SCRIPTS.iter().map(|script| &*script.name).chain(JOINED);
+    let held_back = HeldBack::ALL.iter().map(|it| it.name());
     run_seeds(
         "queue",
         run,
         100,
-        scripts.chain(CommandFault::ALL.iter().map(|fault| fault.name())),
+        scripts
+            .chain(held_back)
+            .chain(CommandFault::ALL.iter().map(|fault| fault.name())),
     );
 }
 
@@ -107,6 +110,9 @@ async fn phases(world: World, mut choices: Choices) {
 
     open.truncate(8);
     wake(&world, &open).await;
+    if choices.one_in(8) {
+        open[0].overload().await;
+    }
     drop(open);
     check_no_leak(&world).await;
 }

@@ -8,9 +8,22 @@ use redlock_claims::{Claim, Claims, Error};
 
 use super::ATTEMPTS;
 use crate::choices::{Choices, Millis, duration};
+use crate::coverage::listed;
+use crate::overload::REFUSAL;
 use crate::scenario::Feature;
 use crate::world::handle::{World, pause};
 use crate::world::runtime::Simulated;
+
+listed! {
+    /// What the window does to a claim.
+    HeldBack {
+        Delayed,
+        Refused,
+    }
+}
+
+/// The timeouts of up to this many attempts do not shrink the window.
+const FEW_ATTEMPTS: usize = 8;
 
 /// An id and a payload. Each is sent once: the payload is 0 for an add, and 1 for an update.
 type Version = (String, u8);
@@ -28,6 +41,10 @@ pub(super) struct Ledger {
     /// The versions for which a worker has called `complete`, and whether that was `Ok`.
     completed: BTreeMap<Version, bool>,
     fencing: BTreeMap<String, u64>,
+    /// For each client, until when each of its claims can have an attempt in flight.
+    claims: BTreeMap<usize, Vec<Millis>>,
+    /// The clients that have had more than [`FEW_ATTEMPTS`] claims at once.
+    with_many_claims: BTreeSet<usize>,
 }
 
 impl Ledger {
@@ -36,6 +53,17 @@ impl Ledger {
             clears,
             ..Self::default()
         }
+    }
+
+    /// Notes a claim that may take `bound`, even if it is dropped. Returns its place among those of its client.
+    fn begin_claim(&mut self, client: usize, now: Millis, bound: Millis) -> usize {
+        let claims = self.claims.entry(client).or_default();
+        claims.push(now + bound);
+
+        if claims.iter().filter(|end| now < **end).count() > FEW_ATTEMPTS {
+            self.with_many_claims.insert(client);
+        }
+        claims.len() - 1
     }
 
     /// Returns the versions that were stored, and neither completed, replaced by a completed one, nor removed.
@@ -128,6 +156,19 @@ impl Worker {
                 self.complete(claim).await;
             }
         }
+    }
+
+    /// Asks an empty queue for items faster than its server replies, so that the window holds claims back.
+    pub(super) async fn overload(&self) {
+        let (world, timeout) = (&self.world, self.world.scenario.timeout);
+        world.state().backlog.server_rate = Some(16_000 / timeout);
+        world.state().disturb_node(0, world.now() + 100 * timeout);
+
+        let claim = |number| async move {
+            pause(number * timeout / 16).await;
+            self.call("claim", timeout, self.queue.try_claim()).await;
+        };
+        join_all((0..100).map(claim)).await;
     }
 
     async fn add_in(&self, delay: Millis) {
@@ -260,21 +301,35 @@ impl Worker {
         call: impl Future<Output = Result<T, Error>>,
     ) -> Option<T> {
         let (client, begun) = (self.client, self.world.now());
+        let claim = (name == "claim").then(|| self.ledger().begin_claim(client, begun, bound));
         let result = call.await;
+        if let Some(place) = claim {
+            self.ledger().claims.get_mut(&client).unwrap()[place] = self.world.now();
+        }
+
+        let is_one_of_many = claim.is_some() && self.ledger().with_many_claims.contains(&client);
         let text = format!("client {client}: {name} = {result:?}");
         let mut state = self.world.state();
         state.note(format_args!("{text}"));
 
         // After the claims of a burst have timed out, further ones wait for room in the window.
-        let may_lack_room = name == "claim" && state.is_disturbed(client, 0, begun);
+        let may_lack_room = is_one_of_many && state.is_disturbed(client, 0, begun);
         let wait = if may_lack_room {
             self.world.scenario.timeout
         } else {
             0
         };
         state.check_duration(client, name, begun, bound + wait);
+        if may_lack_room && state.now > begun + bound + wait / 4 {
+            state.count(HeldBack::Delayed.name());
+        }
 
         if let Err(error) = &result {
+            if claim.is_some() && error.to_string().contains(REFUSAL) {
+                state.count(HeldBack::Refused.name());
+                state.require("refusal", may_lack_room, format_args!("{text}"));
+            }
+
             let has_reason = state.closed_at[client].is_some()
                 || (error.is_transient() && state.is_disturbed(client, 0, begun));
             state.require("error", has_reason, format_args!("{text}"));

@@ -1,6 +1,7 @@
 //! Thousands of callers whose time ends together leave room for renewals.
 
 use futures_util::future::join_all;
+use redlock_driver::MAX_UNANSWERED;
 
 use super::setup::{HOUR, assert_taken, attempts, hold, hold_renewed, names, simulate};
 use crate::choices::duration;
@@ -54,11 +55,35 @@ fn callers_of_few_resources_share_their_last_attempt() {
 }
 
 #[test]
-fn callers_of_as_many_resources_leave_room_for_renewals() {
+fn callers_of_as_many_resources_each_make_their_last_attempt() {
     assert!(
         wait_together(5_000) >= 2 * 5_000,
         "each makes its last attempt"
     );
+}
+
+#[test]
+fn callers_of_as_many_resources_leave_room_for_renewals() {
+    simulate(1, 1, 5, async |world, managers| {
+        let lease = managers[0].lock("extended").acquire().await.unwrap();
+        world.state().freeze(0, 200);
+
+        // Their acquires alone would take all places of the connection.
+        for name in names(MAX_UNANSWERED) {
+            let lock = managers[0].lock(name);
+            tokio::spawn(async move { lock.try_acquire().await });
+        }
+        pause(100).await;
+
+        let unanswered = || -> usize { world.state().links.iter().map(|it| it.unexecuted()).sum() };
+        let acquires = unanswered();
+        assert!(acquires >= 1_000, "only {acquires} acquires are written");
+        assert!(acquires < MAX_UNANSWERED, "no acquire is held back");
+
+        let extension = tokio::time::timeout(duration(50), lease.extend(HOUR)).await;
+        assert!(extension.is_err(), "it does not wait: {extension:?}");
+        assert_eq!(unanswered(), acquires + 1, "the extension is written");
+    });
 }
 
 #[test]

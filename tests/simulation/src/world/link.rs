@@ -60,6 +60,11 @@ pub(crate) struct Link {
 }
 
 impl Link {
+    /// Returns how many commands are written and not executed.
+    pub(crate) fn unexecuted(&self) -> usize {
+        self.commands.len()
+    }
+
     /// Whether a command with this token is on its way.
     pub(crate) fn carries(&self, token: Token) -> bool {
         self.commands
