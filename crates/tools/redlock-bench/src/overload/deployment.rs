@@ -54,8 +54,17 @@ impl Deployment {
 
     /// Starts a server behind a link that a few dozen new processes a second fill.
     pub(super) fn for_processes() -> Result<Self, Failure> {
+        Self::with_link_rate(LINK_RATE / 10)
+    }
+
+    /// Starts a server behind a link for about 2,000 cycles a second.
+    pub(super) fn wider() -> Result<Self, Failure> {
+        Self::with_link_rate(3 * LINK_RATE)
+    }
+
+    fn with_link_rate(rate: u32) -> Result<Self, Failure> {
         let server = Server::start();
-        let link = NarrowLink::start(server.address(), LINK_RATE / 10);
+        let link = NarrowLink::start(server.address(), rate);
         Ok(Self::new(Target::Urls(vec![link.url()]), server))
     }
 

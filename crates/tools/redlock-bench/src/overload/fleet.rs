@@ -43,6 +43,10 @@ pub(super) const ALL: &[(&str, Fleet)] = &[
     ("stall, 100 managers", STALL),
     ("stall, 1000 managers", STALL.of(1_000)),
     (
+        "stall, wider link, 1000 managers",
+        STALL.of(1_000).on(Deployment::wider, 800.0),
+    ),
+    (
         "stall, CPU quota",
         Fleet {
             seconds: 5,
