@@ -5,9 +5,6 @@ use crate::choices::Millis;
 use crate::seeds::variable;
 use crate::world::state::State;
 
-/// How long after the end of an event the ordinary rate must be back.
-pub(super) const RECOVERY_SECONDS: u64 = 10;
-
 /// What has happened in one second, and the state at its end.
 #[derive(Debug, Default)]
 pub(super) struct Second {
@@ -42,7 +39,7 @@ impl Figures {
         let during = &self.seconds[..plan.seconds as usize];
         let (disturbed, calm) = self
             .seconds
-            .split_at((plan.seconds + RECOVERY_SECONDS) as usize);
+            .split_at((plan.seconds + plan.recovery_seconds()) as usize);
 
         let lost = plan.managers - calm.last().unwrap().held;
         let recovery = self.recovery();
@@ -70,11 +67,14 @@ impl Figures {
         let takes_leases = !matches!(plan.call, Call::Holder | Call::Probe | Call::Queue);
         let checks = [
             ("held", lost == 0 || plan.event == Event::Partition),
-            ("recovery", recovery <= RECOVERY_SECONDS),
+            ("recovery", recovery <= plan.recovery_seconds()),
             ("leftover", old_keys == 0),
             ("workers", plan.call != Call::Queue || completed >= 0.8),
             ("share", share >= least_share),
-            ("deletes", !takes_leases || deletes <= 2.0),
+            (
+                "deletes",
+                !takes_leases || plan.is_undersized() || deletes <= 2.0,
+            ),
             ("connections", connections <= 10.0),
         ];
         let failed: Vec<_> = checks

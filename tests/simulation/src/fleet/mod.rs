@@ -41,6 +41,15 @@ fn ten_managers_recover_from_a_stall() {
 fn thousand_managers_recover_from_a_stall() {
     check(Plan {
         managers: 1_000,
+        capacity: 2_000,
+        ..Plan::STALL
+    });
+}
+
+#[test]
+fn thousand_managers_on_a_small_server_recover_later() {
+    check(Plan {
+        managers: 1_000,
         ..Plan::STALL
     });
 }

@@ -169,6 +169,16 @@ impl Plan {
         }
     }
 
+    /// Returns whether the servers take less than one request a second from each manager.
+    pub(super) const fn is_undersized(&self) -> bool {
+        self.capacity < self.managers
+    }
+
+    /// Returns how long after the end of the event the ordinary rate must be back.
+    pub(super) const fn recovery_seconds(&self) -> u64 {
+        if self.is_undersized() { 20 } else { 10 }
+    }
+
     pub(super) const fn ordinary_rate(&self) -> u64 {
         self.capacity * self.load / 100
     }

@@ -3,7 +3,7 @@
 use std::mem::take;
 use std::sync::{Arc, Mutex};
 
-use super::figures::{Figures, RECOVERY_SECONDS, Second};
+use super::figures::{Figures, Second};
 use super::plan::{Call, Event, Plan};
 use super::pod::{FIRST_LEADER, Ledger, Pod};
 use crate::choices::{Choices, Millis};
@@ -25,7 +25,7 @@ pub(super) async fn play(plan: Plan, world: World, choices: Choices) {
     let mut seconds = service.offer(plan.event_rate(), plan.seconds).await;
 
     // In a long run, this outlasts the leases that were not renewed since the event.
-    let tail = size(RECOVERY_SECONDS + 5, 31);
+    let tail = size(plan.recovery_seconds() + 5, 31);
     capacity(&mut world.state()).set_rate(service.bytes_per_second);
     seconds.extend(service.offer(plan.ordinary_rate(), tail).await);
 
@@ -89,7 +89,7 @@ impl Service {
 
         for node in 0..self.plan.nodes {
             let end = state.now + span;
-            state.disturb_node(node, end + RECOVERY_SECONDS * 1_000);
+            state.disturb_node(node, end + self.plan.recovery_seconds() * 1_000);
 
             match self.plan.event {
                 Event::Stall => state.freeze(node, span),
@@ -193,10 +193,10 @@ fn count_commands(state: &State, begun_at: Millis, seconds: &mut [Second]) {
     }
 }
 
-/// Counts the keys of requests that are older than a recovery may take. No request holds its lease for that long.
+/// Counts the keys of requests that are older than 10 s. No request holds its lease for that long.
 fn count_old_keys(state: &State) -> u64 {
     let ttl = state.scenario.clients[0].config.ttl().as_millis();
-    let latest_expiry = state.now + ttl - RECOVERY_SECONDS * 1_000;
+    let latest_expiry = state.now + ttl - 10_000;
 
     let at_node = |node: usize| {
         let keys = state.servers[node].memory.keys(state.instant());

@@ -93,14 +93,14 @@ fn capacity_and_a_standby_are_served_among_callers_that_hang_up() {
 }
 
 #[test]
-fn queue_refuses_the_adds_that_the_server_cannot_take() {
+fn adds_wait_until_the_server_can_take_them() {
     throttled((1, 1, 1), Call::Add, async |_, service| {
-        service.offer(6 * CAPACITY, 4).await;
+        service.offer(0, 1).await;
 
-        let steady = service.offer(6 * CAPACITY, 2).await;
-        assert!(steady.served >= 2 * CAPACITY);
-        assert!(steady.served + steady.refused >= 2 * 6 * CAPACITY * 95 / 100);
-        assert_eq!(steady.failed, 0);
+        let peak = service.offer(6 * CAPACITY, 4).await;
+        let rest = service.offer(0, 60).await;
+        assert!(rest.served >= CAPACITY, "the server is behind");
+        assert_eq!(peak.served + rest.served, 4 * 6 * CAPACITY);
     });
 }
 

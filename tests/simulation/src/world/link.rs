@@ -23,6 +23,8 @@ pub(crate) struct Link {
     pub(crate) executed: u64,
     /// When the client has last read bytes from it.
     pub(crate) read_at: Millis,
+    /// When the replies arrive that take longer than the shortest timeout.
+    pub(super) late_replies: Vec<Millis>,
     pub(super) kind: LinkKind,
     pub(super) opened_at: Millis,
     /// When it first carried a command after its lifetime.

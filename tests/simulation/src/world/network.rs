@@ -8,7 +8,7 @@ use redlock_tests::harness::read_request;
 use super::digest::Traffic;
 use super::link::{Event, Link, LinkKind, SentCommand};
 use super::protocol::{Readable, Script};
-use super::state::State;
+use super::state::{BACKGROUND_PAUSE, State};
 use crate::choices::Millis;
 use crate::scenario::{CommandFault, Focus};
 
@@ -134,15 +134,17 @@ impl State {
         if self.links[link].is_silent {
             self.note_link(link, format_args!("{} is lost", Readable(&words)));
             // A handshake that hangs ends as late as a dial that hangs, and the pause before the next dial follows.
-            return self.disturb_link(
-                link,
-                self.now
-                    + if self.links[link].executed == 0 {
-                        500
-                    } else {
-                        0
-                    },
-            );
+            let handshake = if self.links[link].executed == 0 {
+                500
+            } else {
+                0
+            };
+            let pause = if fault == Some(CommandFault::Silence) {
+                self.pause_after_silence(link)
+            } else {
+                0
+            };
+            return self.disturb_link(link, self.now + handshake + pause);
         }
         let delay = match fault {
             Some(CommandFault::LateCommand | CommandFault::CutThenLate) => self.delay(link),
@@ -251,6 +253,33 @@ impl State {
                 return self.cut(link);
             }
             self.reply(link, reply);
+
+            let replied_at = self.links[link].last_reply_at;
+            if replied_at >= command.written_at + self.scenario.timeout {
+                self.links[link].late_replies.push(replied_at);
+            }
+        }
+    }
+
+    /// Whether late replies can explain that the window of a client pauses, at some time from `since` on.
+    pub(crate) fn may_pause(&self, client: usize, since: Millis) -> bool {
+        let links = self.links.iter().filter(|link| link.client == client);
+        let mut late = links
+            .flat_map(|link| &link.late_replies)
+            .filter(|at| **at <= self.now);
+        late.clone().count() >= 2 && late.any(|at| since < at + BACKGROUND_PAUSE)
+    }
+
+    /// Returns how much later the client of a silent link may dial, because an earlier link was silent too.
+    fn pause_after_silence(&self, link: usize) -> Millis {
+        let Link { client, server, .. } = self.links[link];
+        let mut earlier = self.links[..link]
+            .iter()
+            .filter(|it| it.client == client && it.server == server);
+        if earlier.any(|it| it.is_silent && !it.is_cut) {
+            2_000
+        } else {
+            0
         }
     }
 
