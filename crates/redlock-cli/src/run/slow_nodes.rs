@@ -86,7 +86,9 @@ fn is_interrupted(outcome: &Outcome) -> bool {
         Outcome::Fault(fault) => {
             let cause = fault.cause();
             let is_broken = matches!(cause.kind(), CauseKind::Stale | CauseKind::Disconnected);
-            cause.is_timeout() || is_broken || cause.problem() == Problem::NoLeader
+            // After late replies, the library holds attempts back, even the only one of a process.
+            let is_slow = cause.is_timeout() || cause.kind() == CauseKind::Overloaded;
+            is_slow || is_broken || cause.problem() == Problem::NoLeader
         }
         Outcome::Yes | Outcome::No | Outcome::NotAwaited => false,
     }
@@ -103,3 +105,18 @@ fn is_restarting(outcome: &Outcome) -> bool {
 
 /// For how long the program goes on without `--wait` and `--timeout` while the nodes are slow.
 pub(super) const MAX_RETRY_TIME: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use redlock_core::{Cause, Fault};
+
+    use super::*;
+
+    #[test]
+    fn attempt_that_was_held_back_is_repeated_unlike_one_without_a_server() {
+        let failed_by = |kind| Outcome::Fault(Fault::NotExecuted(Cause::new(kind)));
+
+        assert!(is_interrupted(&failed_by(CauseKind::Overloaded)));
+        assert!(!is_interrupted(&failed_by(CauseKind::Unreachable)));
+    }
+}
