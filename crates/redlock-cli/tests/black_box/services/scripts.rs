@@ -182,9 +182,13 @@ const TEES: [&str; 3] = [
 
 #[test]
 fn handler_can_write_to_a_tee_that_reads_standard_output() {
-    let trap = "trap 'sleep 0.2; echo tidied' EXIT; echo; sh worker";
+    let trap = "trap 'sleep 0.2; echo tidying && mkdir clean' EXIT; echo; sh worker";
     let service = r#"echo; exec perl -e '
-        $SIG{TERM} = sub { select undef, undef, undef, 0.2; print "tidied\n"; exit 143 };
+        $SIG{TERM} = sub {
+            select undef, undef, undef, 0.2;
+            syswrite STDOUT, "tidying" and mkdir "clean";
+            exit
+        };
         system "echo $$ >pids"; sleep 600'"#;
 
     for redirection in TEES {
@@ -197,8 +201,7 @@ fn handler_can_write_to_a_tee_that_reads_standard_output() {
 
                 leader.signal(Signal::TERM);
                 leader.finish();
-                let log = job.files.read("out");
-                assert!(log.contains("tidied"), "{options:?} {script}");
+                assert!(job.files.exists("clean"), "{options:?} {script}");
             }
         }
     }
