@@ -9,6 +9,7 @@
 mod exclusion;
 mod features;
 mod guide;
+mod late;
 mod readmes;
 mod sizes;
 mod spans;
