@@ -408,6 +408,10 @@ impl<R: Runtime> TimerTarget for LeaseInner<R> {
         }
     }
 
+    fn is_held(&self) -> bool {
+        self.machine(LeaseMachine::state) == LeaseState::Held
+    }
+
     fn abandon(self: Arc<Self>) {
         Self::abandon(&self);
     }

@@ -31,6 +31,9 @@ pub(crate) trait TimerTarget: Send + Sync {
     /// Takes the key under which it is registered. Called once.
     fn on_registered(&self, key: TimerKey);
 
+    /// Returns whether it is held, so that its deadline may cause a renewal.
+    fn is_held(&self) -> bool;
+
     /// Its deadline has passed.
     fn on_deadline(self: Arc<Self>);
 
@@ -241,30 +244,36 @@ struct NextSleep {
     is_behind: bool,
 }
 
-/// How long a task that is behind goes on without yielding: as long as the other tasks have just
-/// run.
+/// How many more targets a task that is behind may call before it yields.
 ///
 /// On a busy runtime the task gets few turns. With a few targets in each, renewals would wait behind
-/// an ever longer backlog of calls that are to be refused. After a pause of the process, long turns
-/// would send renewals faster than their replies are read.
-#[derive(Default)]
+/// an ever longer backlog of calls that are to be refused. But after a pause of the process, long
+/// turns would send renewals faster than their replies are read. So held leases have a limit of
+/// their own, which grows with the time that the other tasks take.
 struct TurnBudget {
-    ends_at: Instant,
-    targets_left: usize,
+    targets: usize,
+    held_leases: usize,
 }
 
 impl TurnBudget {
-    fn after_yield(yielded_at: Instant, now: Instant) -> Self {
+    /// Returns the budget of a turn for which the task has waited this long.
+    fn after(waited: Duration) -> Self {
+        let earned = waited.as_micros() / WAIT_PER_HELD_LEASE.as_micros();
         Self {
-            ends_at: now.saturating_add(now.saturating_since(yielded_at)),
-            targets_left: MAX_EXPIRED_WHEN_BEHIND,
+            targets: MAX_EXPIRED_WHEN_BEHIND,
+            held_leases: usize::try_from(earned)
+                .unwrap_or(usize::MAX)
+                .max(MAX_EXPIRED_AT_ONCE),
         }
     }
 
-    /// Counts the targets that were just called. Returns whether more may follow in this turn.
-    fn try_continue(&mut self, now: Instant) -> bool {
-        self.targets_left = self.targets_left.saturating_sub(MAX_EXPIRED_AT_ONCE);
-        self.targets_left > 0 && now < self.ends_at
+    /// Counts targets that are about to be called. Returns whether more may follow in this turn.
+    fn spend(&mut self, targets: &[Arc<dyn TimerTarget>]) -> bool {
+        let held = targets.iter().filter(|target| target.is_held()).count();
+        self.held_leases = self.held_leases.saturating_sub(held);
+        self.targets = self.targets.saturating_sub(targets.len());
+
+        self.targets > 0 && self.held_leases > 0
     }
 }
 
@@ -288,13 +297,14 @@ async fn drive<R: Runtime>(mut guard: DriverGuard<R>) {
     // The sleep that is under way, and its end.
     let mut sleep = pin!(None);
     let mut armed = None;
-    let mut budget = TurnBudget::default();
+    let mut budget = TurnBudget::after(Duration::ZERO);
 
     while let Some(next) = driver.take_due(armed, &mut due) {
+        let continues_turn = next.is_behind && budget.spend(&due.expired);
         due.expired.drain(..).for_each(TimerTarget::on_deadline);
         due.calls.drain(..).for_each(TimerTarget::on_runtime);
 
-        if next.is_behind && budget.try_continue(driver.runtime.now()) {
+        if continues_turn {
             continue;
         }
 
@@ -310,11 +320,13 @@ async fn drive<R: Runtime>(mut guard: DriverGuard<R>) {
             armed = Some(next.until);
         }
 
+        let mut waited = Duration::ZERO;
         if next.has_backlog {
             let yielded_at = driver.runtime.now();
             timeout::yield_now().await;
-            budget = TurnBudget::after_yield(yielded_at, driver.runtime.now());
+            waited = driver.runtime.now().saturating_since(yielded_at);
         }
+        budget = TurnBudget::after(waited);
 
         // Waits for new work, or for the end of the sleep.
         poll_fn(|cx| {
@@ -369,6 +381,9 @@ const MAX_EXPIRED_AT_ONCE: usize = 32;
 /// has room for as many renewals.
 const MAX_EXPIRED_WHEN_BEHIND: usize = 8_192;
 
+/// Many times as long as a node takes for a renewal, so that its work does not lengthen the turns.
+const WAIT_PER_HELD_LEASE: Duration = Duration::from_micros(250);
+
 const MAX_LAG: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
@@ -398,15 +413,23 @@ mod tests {
     }
 
     /// Takes one microsecond at its deadline.
-    struct Target(ManualClock, OnceLock<TimerKey>);
+    struct Target {
+        clock: ManualClock,
+        key: OnceLock<TimerKey>,
+        is_held: bool,
+    }
 
     impl TimerTarget for Target {
         fn on_registered(&self, key: TimerKey) {
-            self.1.get_or_init(|| key);
+            self.key.get_or_init(|| key);
         }
 
         fn on_deadline(self: Arc<Self>) {
-            self.0.0.fetch_add(1, Ordering::Relaxed);
+            self.clock.0.fetch_add(1, Ordering::Relaxed);
+        }
+
+        fn is_held(&self) -> bool {
+            self.is_held
         }
 
         fn on_runtime(self: Arc<Self>) {}
@@ -415,14 +438,18 @@ mod tests {
         fn on_closed(self: Arc<Self>) {}
     }
 
-    #[test]
-    fn task_that_is_behind_runs_as_long_as_the_other_tasks() {
+    /// Pauses a process with 10,000 targets. Then its other tasks take ever longer, and at last no time.
+    fn called_in_each_turn(are_held: bool) -> [u64; 5] {
         let clock = ManualClock::default();
         let driver = Arc::new(TimerDriver::new(clock.clone(), Arc::default()));
         for _ in 0..10_000 {
-            let target = Arc::new(Target(clock.clone(), OnceLock::new()));
+            let target = Arc::new(Target {
+                clock: clock.clone(),
+                key: OnceLock::new(),
+                is_held: are_held,
+            });
             driver.register(Arc::clone(&target) as _);
-            driver.set(*target.1.get().unwrap(), Instant::EPOCH);
+            driver.set(*target.key.get().unwrap(), Instant::EPOCH);
         }
 
         let mut task = pin!(drive(DriverGuard(Some(driver))));
@@ -432,8 +459,18 @@ mod tests {
             clock.0.load(Ordering::Relaxed) - began
         };
 
-        // The process was paused. Then its other tasks take ever longer, and at last no time.
-        let called = [10_000_000, 1, 640, 2_000_000, 0].map(called_after);
-        assert_eq!(called, [32, 32, 640, 8_192, 32]);
+        [10_000_000, 1, 160_000, 5_000_000, 0].map(called_after)
+    }
+
+    #[test]
+    fn renewals_catch_up_in_short_turns_unless_the_runtime_is_busy() {
+        let are_held = true;
+        assert_eq!(called_in_each_turn(are_held), [32, 32, 640, 8_192, 32]);
+    }
+
+    #[test]
+    fn calls_catch_up_in_long_turns() {
+        let are_held = false;
+        assert_eq!(called_in_each_turn(are_held), [8_192, 1_808, 0, 0, 0]);
     }
 }
