@@ -63,6 +63,7 @@ jobs:
           - queues
           - program
           - etcd
+          - late-replies
           - drills
           - planned-failovers
           - late-sentinels

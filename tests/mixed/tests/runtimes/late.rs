@@ -38,7 +38,9 @@ fn busy_thread_of_tokio_keeps_its_leases() {
             held.add("own connection", &servers.own_connection().await)
                 .await;
 
-            servers.compute_beside(held, tokio::task::yield_now).await;
+            servers
+                .compute_beside(held, DELAY, tokio::task::yield_now)
+                .await;
         });
     });
 }
@@ -49,8 +51,13 @@ fn busy_thread_of_smol_keeps_its_leases() {
         let servers = Servers::start();
         let held = smol::block_on(servers.hold::<Smol>());
 
+        // With Sentinel, a renewal takes up to eight turns here, of the ten that it has. The short ttl
+        // must leave more of a margin for a busy machine.
+        let delay = if is_long() { DELAY } else { DELAY / 2 };
         smol::block_on(smol::spawn(async move {
-            servers.compute_beside(held, smol::future::yield_now).await;
+            servers
+                .compute_beside(held, delay, smol::future::yield_now)
+                .await;
         }));
     });
 }
@@ -61,8 +68,9 @@ fn server_that_takes_a_fifteenth_of_the_ttl_costs_no_lease() {
 }
 
 #[test]
-fn server_that_takes_a_fifth_of_the_ttl_costs_no_lease() {
-    hold_on_slow_servers(3 * DELAY);
+fn server_that_takes_many_timeouts_costs_no_lease() {
+    // The short ttl must leave a margin for a busy machine.
+    hold_on_slow_servers(if is_long() { 4 * DELAY } else { 2 * DELAY });
 }
 
 fn hold_on_slow_servers(delay: Duration) {
@@ -75,7 +83,11 @@ fn hold_on_slow_servers(delay: Duration) {
         let mut held = servers.hold::<Tokio>().await;
         held.add("own connection", &servers.own_connection().await)
             .await;
-        let behind_sentinels = &servers.sentinel_relays[servers.sentinel.sentinels().len()..];
+        let (url, relays) = servers.sentinel.at_a_distance(Duration::ZERO);
+        let manager = Manager::<Tokio>::single(url, config(TIMEOUT)).unwrap();
+        held.add("Sentinel with a slow primary", &manager).await;
+
+        let behind_sentinels = &relays[servers.sentinel.sentinels().len()..];
         for relay in servers.relays.iter().chain(behind_sentinels) {
             relay.delay_replies(scaled(delay));
         }
@@ -85,27 +97,20 @@ fn hold_on_slow_servers(delay: Duration) {
     });
 }
 
-/// Three independent servers and a Sentinel deployment, all behind relays.
+/// Three independent servers behind relays, and a Sentinel deployment.
 struct Servers {
     relays: [Relay; 3],
     _independent: [Server; 3],
-    sentinel_url: String,
-    /// Those of the sentinels come first.
-    sentinel_relays: Vec<Relay>,
     sentinel: SentinelDeployment,
 }
 
 impl Servers {
     fn start() -> Self {
         let independent = [(); 3].map(|()| Server::start());
-        let sentinel = SentinelDeployment::start();
-        let (sentinel_url, sentinel_relays) = sentinel.at_a_distance(Duration::ZERO);
         Self {
             relays: independent.each_ref().map(|it| Relay::start(it.address())),
             _independent: independent,
-            sentinel_url,
-            sentinel_relays,
-            sentinel,
+            sentinel: SentinelDeployment::start(),
         }
     }
 
@@ -117,7 +122,7 @@ impl Servers {
 
         let mut held = Held::default();
         held.add("one server", &single(&urls[0])).await;
-        held.add("Sentinel", &single(&self.sentinel_url)).await;
+        held.add("Sentinel", &single(&self.sentinel.url())).await;
         held.add("Redlock mode", &redlock).await;
 
         // On a busy machine, an add or a claim may time out. A further item makes up for that.
@@ -151,22 +156,25 @@ impl Servers {
         .unwrap()
     }
 
-    /// Blocks the thread of the runtime, except for a yield after each [`DELAY`]. Checks that the
+    /// Blocks the thread of the runtime, except for a yield after each `delay`. Checks that the
     /// leases hold, and that no server is blamed.
-    async fn compute_beside<F: Future>(&self, held: Held, yield_now: fn() -> F) {
+    async fn compute_beside<F: Future>(&self, held: Held, delay: Duration, yield_now: fn() -> F) {
         let connections = || self.relays.each_ref().map(Relay::connections);
         let before = connections();
         let warnings = Warnings::record();
 
         held.check_after_each(|| {
-            thread::sleep(scaled(DELAY));
+            thread::sleep(scaled(delay));
             yield_now()
         })
         .await;
 
         // The short timeouts may also expire because the machine is busy.
         if is_long() {
-            assert_eq!(connections(), before);
+            // Each connection is replaced for its age, after 25 s at the earliest.
+            for (before, after) in before.into_iter().zip(connections()) {
+                assert!(after <= before * (1 + 300 / 25), "{before}, then {after}");
+            }
             for node in self.relays.iter().map(Relay::address).chain(["own"]) {
                 assert_eq!(warnings.outages_of(node), [""; 0], "{node}");
             }

@@ -43,6 +43,13 @@ pub(super) const JOBS: &[LongJob] = &[
     job("queues", &[KILLED_WORKERS, QUEUE, QUEUE.on_valkey()]),
     job("program", &[PROGRAM.with_services(), GUARDIAN]),
     job("etcd", &[ETCD]),
+    job(
+        "late-replies",
+        &[tests(
+            "tests/mixed/tests/runtimes/main.rs",
+            &["busy_thread_of", "server_that_takes"],
+        )],
+    ),
     optimized("drills", UNDER_LOAD, OPERATIONS),
     optimized(
         "planned-failovers",
