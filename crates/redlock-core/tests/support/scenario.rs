@@ -85,7 +85,7 @@ impl Scenario {
             match kind {
                 Kind::LoseRequest | Kind::LoseReply if self.nodes == Nodes::BehindDelays => {}
                 Kind::ReplyToOldest | Kind::Hint | Kind::HintWithFullTimeout => {
-                    run(kind, client, detail | mask)
+                    run(kind, client, detail | mask);
                 }
                 Kind::PassMillis if detail < 240 => run(kind, client, detail % 8),
                 Kind::Release if detail >= 128 => {

@@ -106,7 +106,7 @@ pub(crate) fn run(world: &mut World, kind: Kind, bytes: &mut Bytes<'_>) {
         Kind::AbandonUnused => world.clients[client].abandon_unused(world.now),
         Kind::HandOver => hand_over(world, client),
         Kind::PrepareHandOver if world.clients[client].is_transferable() => {
-            extend(world, client, bytes, LeaseMachine::prepare_hand_over)
+            extend(world, client, bytes, LeaseMachine::prepare_hand_over);
         }
         Kind::Extend | Kind::PrepareHandOver => extend(world, client, bytes, LeaseMachine::extend),
         Kind::Release => world.clients[client].release(world.now),

@@ -69,7 +69,7 @@ impl Promises {
     pub(crate) fn admitted(&mut self, now: Instant) {
         match self.driver.admission {
             Admission::Awaited { since, hint_pause } if since == now => {
-                self.hint_pause = hint_pause
+                self.hint_pause = hint_pause;
             }
             _ => self.driver.has_skipped = true,
         }
