@@ -63,6 +63,8 @@ mod released_tokio {
     mod foreign_keys;
     #[path = "3485c63/crates/redlock-tokio/tests/in_memory/listener.rs"]
     mod closing_events;
+    #[path = "4d590fb/crates/redlock-tokio/tests/stopped_runtime/mod.rs"]
+    mod stopped_runtime;
 }
 
 #[rustfmt::skip]
