@@ -75,6 +75,7 @@ jobs:
           - no-logs
           - lints
           - platforms
+          - lower-bounds
           - bench
           - packages
           - api

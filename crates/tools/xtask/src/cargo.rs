@@ -1,5 +1,6 @@
 //! Runs cargo and other commands, and lists the packages of this workspace.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -109,6 +110,19 @@ impl Workspace {
                 .any(|dependency| dependency["name"] == *name)
         });
         names
+    }
+
+    /// Returns the name and the version requirement of each crate of another project that a
+    /// published library depends on, except for its tests.
+    pub(crate) fn requirements_of_libraries(&self) -> BTreeSet<(&str, &str)> {
+        let packages = self.0["packages"].as_array().into_iter().flatten();
+        packages
+            .filter(|package| is_published(package) && has_library(package))
+            .filter_map(|package| package["dependencies"].as_array())
+            .flatten()
+            .filter(|dependency| dependency["kind"] != "dev" && dependency["path"].is_null())
+            .filter_map(|dependency| dependency["name"].as_str().zip(dependency["req"].as_str()))
+            .collect()
     }
 
     /// Returns the names of the features of a package.

@@ -1,7 +1,7 @@
 //! Lists the long jobs. Each must end within 20 minutes on two cores, and only `ordinary` runs the short forms of tests.
 
-use super::platforms;
 use super::selection::{NotRun, Selection, tests};
+use super::{lower_bounds, platforms};
 use crate::cargo::{Workspace, cargo, execute};
 use crate::test::builds::{self, Build, SIMULATION, UNDER_LOAD};
 use crate::test::valkey::Valkey;
@@ -76,6 +76,7 @@ pub(super) const JOBS: &[LongJob] = &[
     task("no-logs", program_without_logs),
     task("lints", lint_each_crate),
     task("platforms", || platforms::check().map(all_ran)),
+    task("lower-bounds", || lower_bounds::test().map(all_ran)),
     task("bench", || builds::test_bench().map(all_ran)),
     task("packages", || packages::run().map(all_ran)),
     task("api", || api::compare(&[api::NO_FEATURES]).map(all_ran)),

@@ -1,6 +1,7 @@
 //! `cargo xtask test --long`: runs the checks of a release as jobs with names, and keeps their results for each commit.
 
 mod jobs;
+mod lower_bounds;
 mod platforms;
 mod results;
 mod selection;
