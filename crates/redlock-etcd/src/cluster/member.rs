@@ -1,7 +1,6 @@
 //! Keeps a connection to one member for each runtime, and replaces it if it is closed or gives no
 //! replies.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -22,12 +21,14 @@ use super::time::jittered;
 /// member that is down.
 pub(super) struct Member {
     connector: Connector,
-    /// By the runtime that has their tasks, because a caller cannot rely on another one to run.
+    /// One for each runtime, because a caller cannot rely on another one to run.
     /// `None` when the member is closed.
-    states: Mutex<Option<HashMap<Id, State>>>,
+    states: Mutex<Option<Vec<State>>>,
 }
 
 struct State {
+    /// The runtime that has the tasks of the connection and the dial.
+    runtime: Id,
     connector: Arc<Connector>,
     /// A task has the receiver, so this is closed when the runtime stops.
     running: oneshot::Sender<()>,
@@ -52,7 +53,7 @@ impl Member {
     pub(super) fn new(connector: Connector) -> Self {
         Self {
             connector,
-            states: Mutex::new(Some(HashMap::new())),
+            states: Mutex::new(Some(Vec::new())),
         }
     }
 
@@ -63,7 +64,10 @@ impl Member {
     /// Returns the step of connecting that is under way on this runtime.
     pub(super) fn step(&self) -> Option<ConnectStep> {
         let runtime = Handle::try_current().ok()?;
-        self.lock().as_ref()?.get(&runtime.id())?.connector.step()
+        let guard = self.lock();
+        let mut states = guard.iter().flatten();
+        let state = states.find(|it| it.runtime == runtime.id())?;
+        state.connector.step()
     }
 
     /// Begins to connect, unless there is a usable connection.
@@ -100,9 +104,13 @@ impl Member {
         let mut guard = self.lock();
         let states = guard.as_mut().ok_or_else(closed)?;
 
-        states.retain(|_, state| !state.running.is_closed());
-        let new = || State::new(self.connector.for_runtime(), &runtime);
-        let state = states.entry(runtime.id()).or_insert_with(new);
+        states.retain(|state| !state.running.is_closed());
+        let known = states.iter().position(|it| it.runtime == runtime.id());
+        let index = known.unwrap_or(states.len());
+        if known.is_none() {
+            states.push(State::new(self.connector.for_runtime(), &runtime));
+        }
+        let state = &mut states[index];
 
         state.end_dial();
         if let Some(dial) = &state.dial {
@@ -130,7 +138,7 @@ impl Member {
         Ok(Next::WaitFor(dial))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<HashMap<Id, State>>> {
+    fn lock(&self) -> MutexGuard<'_, Option<Vec<State>>> {
         self.states.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -141,6 +149,7 @@ impl State {
         runtime.spawn(dropped);
 
         Self {
+            runtime: runtime.id(),
             connector: Arc::new(connector),
             running,
             connection: None,

@@ -1,6 +1,6 @@
 //! The default settings, on a cluster that is slow or has no leader.
 
-use std::collections::HashSet;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use redlock_etcd::EtcdNode;
@@ -78,5 +78,6 @@ fn manager_returns_a_config_that_equals_the_given_one() {
     let manager = Manager::single(EtcdNode::new(["127.0.0.1:1"]), given.clone()).unwrap();
 
     assert_eq!(manager.config(), &given);
-    assert!(HashSet::from([given]).contains(manager.config()));
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
+    assert_eq!(hasher.hash_one(manager.config()), hasher.hash_one(&given));
 }

@@ -251,7 +251,7 @@ async fn silent_cluster_gets_one_probe_for_many_acquires_and_stays_down() {
         lock.try_acquire().await.unwrap_err();
     };
 
-    let held: Vec<_> = (0..100).map(|_| relay.hold_request("Range")).collect();
+    let held = [(); 100].map(|()| relay.hold_request("Range"));
     fail(0).await;
     sleep(SECOND / 10).await;
     join_all((1..=8).map(fail)).await;
