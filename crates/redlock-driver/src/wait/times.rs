@@ -21,15 +21,11 @@ pub(super) const PLACE_RENEWAL_INTERVAL: Duration = Duration::from_millis(900);
 
 /// The least time that a renewal may take. A busy machine must not end a line whose
 /// `operation_timeout` is short.
-pub(super) const MIN_REPLY_TIMEOUT: Duration = Duration::from_millis(700);
+const MIN_REPLY_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The longest backoff after lost races. It is also how long a caller waits for a place before it
 /// polls.
 pub(super) const MAX_BACKOFF: Duration = PLACE_RENEWAL_INTERVAL.saturating_add(MIN_REPLY_TIMEOUT);
-
-/// The longest backoff while nodes reply late. The waiters may be the cause, because each late
-/// reply costs a new connection.
-pub(super) const MAX_OVERLOAD_BACKOFF: Duration = Duration::from_secs(4);
 
 /// Returns the pause between two attempts, without its jitter.
 pub(super) fn retry_delay(config: &Config) -> Duration {

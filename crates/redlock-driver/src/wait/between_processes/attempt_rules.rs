@@ -13,18 +13,16 @@
 //! | has just become the first | when the key is released, or after half a `retry_delay` |
 //! | is told of a release by the nodes | when the key is released or expires |
 //! | lets others go first, or has lost a race outside of a line | after its backoff |
-//! | has had late replies among other waiters | when a read is fast again, or after its backoff |
 //! | is one of thousands in its manager | after its share of a second, or when it is woken |
 
 use std::time::Duration;
 
-use redlock_core::{CauseKind, Config, Instant, NodeId, Outcome, QuorumError};
+use redlock_core::{Config, Instant, NodeId, Outcome, QuorumError};
 
 use super::fairness_rules::Start;
 use super::line::Position;
 use crate::wait::times::{
-    BEHIND_POLL_INTERVAL, MAX_BACKOFF, MAX_OVERLOAD_BACKOFF, MIN_REPLY_TIMEOUT, MOMENT,
-    fallback_poll_interval, random_pause, retry_delay,
+    BEHIND_POLL_INTERVAL, MAX_BACKOFF, MOMENT, fallback_poll_interval, random_pause, retry_delay,
 };
 
 /// Follows one caller from its first pause until it has the lease or gives up.
@@ -38,8 +36,6 @@ pub(super) struct WaitMachine {
     owes_attempt: bool,
     /// The end of the last backoff.
     backoff_until: Option<Instant>,
-    /// The end of the last backoff after late replies. Until then, a fast reply ends any backoff.
-    overloaded_until: Option<Instant>,
     /// The end of the pause that limits the attempts of a manager with many waiters.
     paced_until: Option<Instant>,
     watches: Watches,
@@ -93,8 +89,6 @@ pub(super) enum WaitStep {
     Remember(NodeId),
     /// It watches nothing until this instant.
     Sleep(Instant),
-    /// It watches nothing until this instant, and finds out whether the nodes reply in time again.
-    Probe(Instant),
     /// It watches the key at the node of the line, to which it has a tracking connection already.
     WatchLine(NodeId),
     /// It watches the key at the nodes that refused it.
@@ -112,7 +106,6 @@ impl WaitMachine {
             may_join,
             owes_attempt: false,
             backoff_until: None,
-            overloaded_until: None,
             paced_until: None,
             watches: Watches::Open,
             was_woken: false,
@@ -167,7 +160,6 @@ impl WaitMachine {
 
     /// Returns what the caller does until its next attempt.
     pub(super) fn step(&self, now: Instant) -> WaitStep {
-        let is_overloaded = self.overloaded_until.is_some_and(|end| now < end);
         let running_backoff = self.backoff_until.filter(|end| now < *end);
 
         match self.stage {
@@ -175,7 +167,6 @@ impl WaitMachine {
             WaitStage::Behind(node) => WaitStep::Remember(node),
             WaitStage::Next(node) => WaitStep::WatchLine(node),
             WaitStage::Outside | WaitStage::First => match running_backoff {
-                Some(end) if is_overloaded => WaitStep::Probe(end),
                 Some(end) => WaitStep::Sleep(end),
                 None if self.owes_attempt => WaitStep::Ask,
                 None => WaitStep::WatchRefusals,
@@ -217,13 +208,6 @@ impl WaitMachine {
         }
     }
 
-    /// Ends a backoff after late replies.
-    pub(super) const fn on_replies_back(&mut self) {
-        self.backoff_until = None;
-        self.overloaded_until = None;
-        self.owes_attempt = true;
-    }
-
     pub(super) fn on_watches(&mut self, watches: Watches) {
         self.watches = watches;
         // A first in line that no release wakes would leave a free resource unused for all behind
@@ -261,15 +245,8 @@ impl WaitMachine {
     /// Goes on without a line, because no node keeps it.
     fn on_place_ended(&mut self, now: Instant) {
         match self.stage {
-            WaitStage::Joining => {
-                // A node that has no line says so at once. If the join has taken long, the nodes
-                // may be overloaded. A caller that owes an attempt makes it all the same: it has
-                // only let others go first, and the key may be free.
-                let was_slow = now.saturating_since(self.since) >= MIN_REPLY_TIMEOUT;
-                if was_slow && !self.owes_attempt {
-                    self.back_off_after_late_reply(now);
-                }
-            }
+            // A backoff after a lost race goes on.
+            WaitStage::Joining => {}
             // When a line ends, all its waiters come here at the same time. A random backoff keeps
             // them from all asking at once.
             WaitStage::Behind(_) => self.back_off(now, self.max_backoff()),
@@ -309,17 +286,8 @@ impl WaitMachine {
             WaitStage::Outside | WaitStage::Joining if votes.is_refused => {
                 self.on_refused_without_place(now, votes.granted);
             }
-            // Too few nodes gave a usable reply. The caller goes on waiting for its place.
-            WaitStage::Joining => {}
-            WaitStage::Outside => {
-                // If replies are late while others want the key, their attempts may be the cause,
-                // and a backoff relieves the nodes. A caller that a release has woken does not back
-                // off, because the key may be free.
-                let waiters_may_overload = votes.is_late && self.has_met_others;
-                if waiters_may_overload && !self.was_woken {
-                    self.back_off_after_late_reply(now);
-                }
-            }
+            // Too few nodes gave a usable reply. If they are late, the manager's window pauses.
+            WaitStage::Outside | WaitStage::Joining => {}
         }
 
         // These described the pause before the attempt.
@@ -377,12 +345,6 @@ impl WaitMachine {
         self.back_off(now, max_pause);
     }
 
-    /// Begins a backoff that lasts only while replies are late.
-    fn back_off_after_late_reply(&mut self, now: Instant) {
-        self.back_off(now, MAX_OVERLOAD_BACKOFF);
-        self.overloaded_until = self.backoff_until;
-    }
-
     fn max_backoff(&self) -> Duration {
         self.retry_delay.saturating_mul(8).min(MAX_BACKOFF)
     }
@@ -402,8 +364,6 @@ const MAX_UNPACED_WAITERS: u32 = 256;
 pub(crate) struct Votes {
     /// Another client has the key, and without it the attempt could have succeeded.
     pub(super) is_refused: bool,
-    /// A node has not replied in time.
-    pub(super) is_late: bool,
     /// A bit for each node that said yes.
     pub(super) granted: u64,
 }
@@ -418,12 +378,6 @@ impl Votes {
         let usable = outcomes().filter(|outcome| !has_failed(outcome)).count();
         let has_refusal = outcomes().any(|outcome| *outcome == Outcome::No);
 
-        let is_late = outcomes().any(|outcome| match outcome {
-            Outcome::Fault(fault) => fault.cause().kind() == CauseKind::Timeout,
-            Outcome::Silent { .. } => true,
-            _ => false,
-        });
-
         // One bit for each node that said yes, so that two attempts can be compared. With more than
         // 64 nodes, several share a bit.
         let mut granted = 0_u64;
@@ -433,7 +387,6 @@ impl Votes {
 
         Self {
             is_refused: has_refusal && usable >= attempt.required,
-            is_late,
             granted,
         }
     }

@@ -9,12 +9,10 @@ const QUIET: Duration = Duration::from_secs(5);
 const NODE: NodeId = NodeId::new(1);
 const TAKEN: Votes = Votes {
     is_refused: true,
-    is_late: false,
     granted: 0,
 };
 const TROUBLE: Votes = Votes {
     is_refused: false,
-    is_late: true,
     granted: 0,
 };
 
@@ -64,28 +62,6 @@ fn caller_is_quiet_only_while_the_key_is_known_to_be_taken() {
         machine.on_woken(true);
         assert_eq!(machine.skip_until(), NOW);
     }
-}
-
-#[test]
-fn late_replies_cause_a_backoff_only_among_others() {
-    let backs_off = |may_join, events: fn(&mut WaitMachine)| {
-        (0..8).any(|seed| {
-            let mut machine = WaitMachine::new(may_join, &Config::default(), seed);
-            events(&mut machine);
-            machine.skip_until().saturating_since(NOW) > MIN_REPLY_TIMEOUT
-        })
-    };
-    assert!(!backs_off(true, |it| it.on_attempt_failed(NOW, TROUBLE, 0)));
-    assert!(backs_off(false, |it| _ = [TAKEN, TROUBLE]
-        .map(|votes| it.on_attempt_failed(NOW, votes, 0))));
-    assert!(!backs_off(true, |it| {
-        it.on_attempt_failed(NOW, TAKEN, 0);
-        it.on_position(NOW, None);
-    }));
-    assert!(backs_off(true, |it| {
-        it.on_attempt_failed(NOW, TAKEN, 0);
-        it.on_position(NOW.saturating_add(MIN_REPLY_TIMEOUT), None);
-    }));
 }
 
 #[test]
@@ -187,7 +163,6 @@ fn each_silence_has_a_bound_and_an_event_that_ends_it() {
                 _ => {
                     let votes = Votes {
                         is_refused: a > 64,
-                        is_late: b < 64,
                         granted: (c % 4).into(),
                     };
                     machine.on_attempt_failed(now, votes, 0);
@@ -197,7 +172,7 @@ fn each_silence_has_a_bound_and_an_event_that_ends_it() {
             let longest = match machine.step(now) {
                 WaitStep::Wait => MAX_BACKOFF,
                 WaitStep::Remember(_) => BEHIND_POLL_INTERVAL,
-                WaitStep::Sleep(_) | WaitStep::Probe(_) => MAX_OVERLOAD_BACKOFF,
+                WaitStep::Sleep(_) => MAX_BACKOFF,
                 WaitStep::WatchRefusals if machine.watches == Watches::Taken => QUIET,
                 WaitStep::WatchLine(_) => machine.retry_delay / 2,
                 WaitStep::WatchRefusals | WaitStep::Ask => Duration::ZERO,

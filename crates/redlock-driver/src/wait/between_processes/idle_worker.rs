@@ -36,7 +36,6 @@ impl<R: Runtime> IdleWaiter<R> {
         // is one node, which has granted nothing.
         self.waiter.on_attempt_failed(Votes {
             is_refused: is_empty,
-            is_late: false,
             granted: 0,
         });
 

@@ -20,9 +20,8 @@ use super::line::{Lines, Place};
 use super::node_watch::Trigger;
 use super::release_watch::ReleaseWatch;
 use crate::node::Node;
-use crate::request::Request;
 use crate::runtime::{Runtime, random_seed, timeout};
-use crate::wait::times::{MIN_REPLY_TIMEOUT, MOMENT, random_pause, reply_timeout};
+use crate::wait::times::MOMENT;
 
 /// Carries out the steps of a [`WaitMachine`]. It must be polled within a task of the runtime.
 pub(crate) struct Waiter<R> {
@@ -33,8 +32,6 @@ pub(crate) struct Waiter<R> {
     place: Option<Place>,
     watch: ReleaseWatch,
     sleep: Option<WaiterSleep>,
-    /// Ends a backoff after late replies.
-    probe: Option<BoxFuture<'static, ()>>,
     /// The node of the line.
     line_node: Option<NodeId>,
     repeat: Option<RepeatedHint>,
@@ -95,7 +92,6 @@ impl<R: Runtime> Waiter<R> {
             place: None,
             watch: ReleaseWatch::new(Arc::clone(nodes), Arc::clone(key), trigger),
             sleep: None,
-            probe: None,
             line_node: None,
             repeat: None,
             skip_until: None,
@@ -234,9 +230,6 @@ impl<R: Runtime> Waiter<R> {
     fn poll_hints(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Vec<NodeId>> {
         loop {
             let step = self.machine.step(self.runtime.now());
-            if !matches!(step, WaitStep::Probe(_)) {
-                self.probe = None;
-            }
 
             // A firewall may have dropped the tracking connection without closing it. So the caller
             // also asks when the renewal of its place finds the key free.
@@ -252,10 +245,6 @@ impl<R: Runtime> Waiter<R> {
                     return Poll::Pending;
                 }
                 WaitStep::Sleep(end) => ready!(self.poll_backoff(end, cx)),
-                WaitStep::Probe(end) => match self.poll_probe(cx) {
-                    Poll::Ready(()) => self.machine.on_replies_back(),
-                    Poll::Pending => ready!(self.poll_backoff(end, cx)),
-                },
                 WaitStep::WatchLine(node) => {
                     ready!(self.watch.poll_line(node, cx));
                     return Poll::Ready(self.all_nodes());
@@ -297,22 +286,6 @@ impl<R: Runtime> Waiter<R> {
         // end.
         self.watch.pause();
         self.poll_sleep(end, cx)
-    }
-
-    /// Probes the nodes with reads. Is ready when they reply in time again.
-    fn poll_probe(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        // A `Transport` of the user's has no reads.
-        let nodes = self.watch.nodes();
-        if !nodes.iter().all(|node| node.abilities().supports_holders) {
-            return Poll::Pending;
-        }
-
-        let probe = self.probe.get_or_insert_with(|| {
-            let runtime = self.runtime.clone();
-            let key = Arc::clone(self.watch.key());
-            replies_are_back(runtime, Arc::clone(nodes), key, self.operation_timeout).boxed()
-        });
-        probe.poll_unpin(cx)
     }
 
     /// Watches the nodes that refused the last attempt, and returns hints for them.
@@ -378,37 +351,5 @@ impl<R: Runtime> Waiter<R> {
         ready!(sleep.future.poll_unpin(cx));
         self.sleep = None;
         Poll::Ready(())
-    }
-}
-
-/// Reads `key` at one node after the other, and resolves when a reply takes less than half of
-/// `operation_timeout`.
-///
-/// Each read follows a random pause. If the waiters are the cause of the late replies, the first to
-/// come back slow the nodes down again, and the others go on waiting.
-async fn replies_are_back<R: Runtime>(
-    runtime: R,
-    nodes: Arc<[Node]>,
-    key: Arc<str>,
-    operation_timeout: Duration,
-) {
-    let seed = random_seed(&runtime).unwrap_or_default();
-    let first = seed as usize % nodes.len().max(1);
-
-    for node in nodes.iter().cycle().skip(first) {
-        // A node that is down fails the read at once. Without a minimum for the pause, a paused
-        // clock would never advance.
-        let jitter = random_pause(seed, runtime.now(), MIN_REPLY_TIMEOUT * 3 / 8);
-        timeout::sleep(&runtime, MIN_REPLY_TIMEOUT / 8 + jitter).await;
-
-        let sent_at = runtime.now();
-        let deadline = sent_at.saturating_add(reply_timeout(operation_timeout));
-        let read = Request::read(Arc::clone(&key), deadline);
-        let reply = timeout::timeout_at(&runtime, deadline, node.send_and_wait(&read)).await;
-
-        let has_replied = matches!(reply, Some(Ok(_)));
-        if has_replied && runtime.now().saturating_since(sent_at) < operation_timeout / 2 {
-            return;
-        }
     }
 }
