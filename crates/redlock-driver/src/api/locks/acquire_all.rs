@@ -267,8 +267,8 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
     }
 }
 
-/// The most acquires at a time. It is far below the number of commands that a connection takes, so
-/// other leases keep their room.
+/// The most acquires at a time. An acquire waits for room in the manager's window only for its
+/// timeout, so without this, a set of 20,000 locks fails at a round trip of 150 ms.
 const MAX_ACQUIRES: usize = 512;
 
 /// Makes a settlement that holds some leases for a `retry_delay` while others are missing, and

@@ -3,7 +3,8 @@
 //! An acquire whose reply is late costs the server a delete and another attempt, which make further
 //! replies late. So only a *window* of attempts is in flight, and the others wait unsent. An attempt
 //! enters for all nodes at once, so that these do not each refuse other callers. Renewals and
-//! releases do not wait. Reads of a holder have windows of their own, because they may be much quicker.
+//! releases do not wait. Reads of a holder have windows of their own, because they may be much
+//! quicker.
 //!
 //! `cargo xtask bench --only overload` measures the gain. To turn the window off, remove the call of
 //! `require_admission`.
@@ -22,9 +23,9 @@ pub(super) use self::rules::{SlotEnd, WaitKey, WindowSlot};
 use crate::node::Node;
 use crate::runtime::lock;
 
-/// A lease, as the window sees it.
+/// A lease or a read, as the window sees it.
 pub(crate) trait WindowWaiter: Send + Sync {
-    /// Tells the lease that room is reserved for it. Called under no lock.
+    /// Tells the waiter that room is reserved for it. Called under no lock.
     fn on_admitted(self: Arc<Self>);
 }
 

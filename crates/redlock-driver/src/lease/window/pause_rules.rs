@@ -39,13 +39,13 @@ impl LateBackoff {
         must_pause.then_some(self.paused_until)
     }
 
-    /// Takes the time of a reply that has come within its timeout.
+    /// Notes a reply that has come within its timeout.
     #[inline]
     pub(super) fn on_timely_reply(&mut self) {
         self.late_rounds = 0;
     }
 
-    /// Takes a late reply to an attempt. Returns the end of the pause, if it begins one.
+    /// Takes a late reply to an attempt. Returns the end of the pause that it begins, if any.
     pub(super) fn on_late_reply(
         &mut self,
         now: Instant,

@@ -127,7 +127,7 @@ impl<L> AcquireWindow<L> {
             return None;
         }
 
-        self.size.postpone_opening(now, timeout);
+        self.postpone_opening(now, timeout);
         Some(self.slot(now, timeout))
     }
 
@@ -159,10 +159,10 @@ impl<L> AcquireWindow<L> {
             // A transport may give up a little early, so that it can name the cause.
             SlotEnd::NoReply if sample.took >= slot.timeout - slot.timeout / 8 => {
                 self.size.on_timeout(sample, self.in_flight);
-                self.size.postpone_opening(now, slot.timeout);
+                self.postpone_opening(now, slot.timeout);
             }
             // While a node is down, callers gather. They must not all be sent when it is back.
-            SlotEnd::NoReply => self.size.postpone_opening(now, slot.timeout),
+            SlotEnd::NoReply => self.postpone_opening(now, slot.timeout),
         }
 
         self.in_flight -= 1;
@@ -170,10 +170,17 @@ impl<L> AcquireWindow<L> {
 
     /// Learns from the replies to an attempt that has left the window at its timeout.
     pub(crate) fn on_late_reply(&mut self, now: Instant, slot: WindowSlot, random: u64) {
-        if let Some(paused_until) = self.backoff.on_late_reply(now, slot.sent_at, random) {
+        let pause = self.backoff.on_late_reply(now, slot.sent_at, random);
+        if pause.is_some() {
             self.size.shrink();
-            self.size.postpone_opening(paused_until, slot.timeout);
+            self.postpone_opening(now, slot.timeout);
         }
+    }
+
+    /// Keeps the window from opening. A pause is no calm, because callers gather meanwhile.
+    fn postpone_opening(&mut self, now: Instant, timeout: Duration) {
+        let busy_until = self.paused_until(now, Duration::ZERO).unwrap_or(now);
+        self.size.postpone_opening(busy_until, timeout);
     }
 
     fn has_room(&self) -> bool {
@@ -211,7 +218,7 @@ const OLDEST_INTERVAL: u64 = 8;
 
 #[cfg(test)]
 mod tests {
-    use std::iter;
+    use std::{iter, mem};
 
     use super::*;
 
@@ -266,12 +273,12 @@ mod tests {
                 size
             });
 
-        assert_eq!(sizes, [1_024, 1, 1_024, 3_072]);
+        assert_eq!(sizes, [1_024, 2, 1_024, 3_072]);
     }
 
     #[test]
     fn fault_counts_as_a_timeout_only_shortly_before_it() {
-        for (took, size) in [(100, 1_024), (475, 1)] {
+        for (took, size) in [(100, 1_024), (475, 2)] {
             let mut window = AcquireWindow::new();
             for slot in fill(&mut window, 0) {
                 window.leave(at(took), slot, SlotEnd::NoReply);
@@ -284,16 +291,21 @@ mod tests {
     #[test]
     fn window_grows_again_at_a_server_that_stays_slow_for_each_command() {
         let mut window = AcquireWindow::new();
-        let mut now = 0;
-        let mut size = 0;
-        for took in [1, 500].into_iter().chain([400; 25]) {
-            window.size.postpone_opening(at(now), TIMEOUT);
-            let slots = fill(&mut window, now);
-            size = slots.len();
-            now += took;
-            end_all(&mut window, slots, now);
+        for (sent, end) in [(0, 1), (1, 501)] {
+            let slots = fill(&mut window, sent);
+            end_all(&mut window, slots, end);
         }
 
-        assert!(size >= 100, "{size}");
+        // Callers wait, so each reply makes room for the next attempts.
+        let mut slots = fill(&mut window, 501);
+        for now in (1..=25).map(|round| 501 + 400 * round) {
+            window.size.postpone_opening(at(now), TIMEOUT);
+            for slot in mem::take(&mut slots) {
+                window.leave(at(now), slot, SlotEnd::Replied);
+                slots.extend(fill(&mut window, now));
+            }
+        }
+
+        assert!(slots.len() >= 100, "{}", slots.len());
     }
 }

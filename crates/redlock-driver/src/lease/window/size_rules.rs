@@ -92,8 +92,7 @@ impl WindowSize {
 
     /// Keeps the window from opening, because an attempt with this timeout has waited or failed.
     pub(super) fn postpone_opening(&mut self, now: Instant, timeout: Duration) {
-        let calm_at = now.saturating_add(timeout.saturating_mul(CALM_TIMEOUTS));
-        self.opens_at = self.opens_at.max(calm_at);
+        self.opens_at = now.saturating_add(timeout.saturating_mul(CALM_TIMEOUTS));
     }
 
     /// Learns from an attempt that has got its replies in time, while `in_flight` had none.
@@ -134,8 +133,7 @@ impl WindowSize {
 
     /// Learns from an attempt that has timed out, while `in_flight` had no replies.
     pub(super) fn on_timeout(&mut self, sample: Sample, in_flight: usize) {
-        let are_few = sample.in_flight.max(in_flight) <= FEW_ATTEMPTS;
-        if are_few && matches!(self.state, SizeState::Open) {
+        if sample.in_flight.max(in_flight) <= FEW_ATTEMPTS {
             return;
         }
 
@@ -151,7 +149,7 @@ impl WindowSize {
                 .min(reply.in_flight as f64),
             None => MIN_SIZE,
         };
-        self.size = self.size.min(proven).max(MIN_SIZE);
+        self.size = self.size.min(proven.max(DRAINING_SIZE));
         self.state = SizeState::Draining;
     }
 

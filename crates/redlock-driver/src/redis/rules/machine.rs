@@ -370,11 +370,14 @@ impl<S> NodeMachine<S> {
         if !self.kind.is_managed() {
             return None;
         }
-        let written_at = self.connections.current()?.oldest_written_at()?;
+        let mut written_at = self.connections.current()?.oldest_written_at()?;
 
         // Until this connection replies, the server may still have the commands of the last one.
-        if self.silence.is_server_silent() {
-            return Some(Duration::MAX);
+        if self.silence.is_server_silent()
+            && let Some(last) = self.connections.retired().last()
+            && let Some(earlier) = last.oldest_written_at()
+        {
+            written_at = earlier;
         }
         Some(now.saturating_since(written_at))
     }
@@ -409,7 +412,7 @@ impl<S> NodeMachine<S> {
             // A request that a fallback refuses is never written, so the connection stays idle.
             Phase::Up if self.host.refusal(request).is_some() => {}
             Phase::Up if self.is_silent_again(now, request, options) => {
-                self.disconnect(now, LeaveReason::Stalled)
+                self.disconnect(now, LeaveReason::Stalled);
             }
             Phase::Up if self.needs_idle_test(now) => self.begin_idle_test(now, request),
             Phase::Up => self.mark_used(now),

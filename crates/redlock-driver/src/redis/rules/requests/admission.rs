@@ -70,8 +70,8 @@ pub(crate) fn must_hold_back<S>(entry: &Entry<S>, backlog: Duration) -> bool {
     let request = &entry.request;
     match request.role {
         Role::Acquire => !request.is_repair,
-        // The scripts of queues and waiting lines must keep their order, and have their own bounds.
-        Role::Other => !request.is_script(),
+        // The scripts of a queue must keep their order, and have a bound of their own.
+        Role::Other => !request.description.is_of_queue(),
         Role::Extend | Role::Release => false,
     }
 }

@@ -9,6 +9,7 @@ mod credentials;
 mod delayed_releases;
 mod doubt;
 mod idle;
+mod late;
 mod limits;
 mod moved_address;
 mod pending_deletes;

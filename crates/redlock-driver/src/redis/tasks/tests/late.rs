@@ -1,0 +1,130 @@
+//! What a node sends to a server that is late, and when its own task is.
+
+use redlock_core::Instant;
+
+use super::*;
+use crate::request::{LeaseStage, NodeState, SendOptions};
+
+type TestNode = Arc<ManagedConnection<FakeServer>>;
+
+async fn send_at_stage(node: &TestNode, request: Request, lease: LeaseStage) -> Sent {
+    let node = Arc::clone(node);
+    let sent = tokio::spawn(async move {
+        let now = node.0.runtime.now();
+        let send = |request, sink, options| {
+            node.send(now, request, sink, SendOptions { lease, ..options })
+        };
+        reply_to(request, send, |id| node.cancel(id)).await
+    });
+    settle().await;
+    sent
+}
+
+/// Returns a node at 2.6 s, whose server has replied 2 s late and owes the reply to call 2.
+async fn behind() -> (FakeServer, TestNode, Sent) {
+    let (server, node) = rig([]);
+    prove(&server, &node, 0).await;
+    let _slow = send(&node, &set(1, 9_000)).await;
+    after(2_000).await;
+    let overdue = send(&node, &set(2, 2_500)).await;
+    server.reply(0, 1, Ok(Value::Okay));
+    after(600).await;
+    (server, node, overdue)
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewal_passes_an_acquire_that_waits_for_an_overdue_reply() {
+    let (server, node, overdue) = behind().await;
+    // The server has the command even if its caller has gone.
+    overdue.abort();
+
+    let acquire = send(&node, &set(3, 3_100)).await;
+    assert_eq!(server.calls(0).len(), 3);
+    let _renewal = send(&node, &extend(1, 3_100)).await;
+    assert_eq!(server.calls(0).len(), 4);
+
+    server.reply(0, 2, Ok(Value::Okay));
+    settle().await;
+    assert_eq!(server.calls(0)[4], "SET 03");
+    server.reply(0, 4, Ok(Value::Okay));
+    assert_eq!(acquire.await.unwrap(), Ok(Reply::Ok));
+    assert_eq!(server.dialled(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn acquire_with_enough_time_is_not_held_back() {
+    let (server, node, _overdue) = behind().await;
+
+    let _acquire = send(&node, &set(3, 9_000)).await;
+    assert_eq!(server.calls(0)[3], "SET 03");
+}
+
+#[tokio::test(start_paused = true)]
+async fn unwritten_acquire_costs_a_delete_only_if_its_lease_was_held() {
+    for (stage, deletes) in [(LeaseStage::NotAcquired, 0), (LeaseStage::Other, 1)] {
+        let (server, node, _overdue) = behind().await;
+        let acquire = send(&node, &set(3, 3_100)).await;
+        let _delete = send_at_stage(&node, delete(3, 3_100), stage).await;
+        assert!(matches!(acquire.await.unwrap(), Err(Fault::NotExecuted(_))));
+        assert_eq!(server.calls(0).len(), 3 + deletes);
+
+        let _of_written = send_at_stage(&node, delete(2, 3_100), stage).await;
+        assert_eq!(server.calls(0).len(), 4 + deletes);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_lease_near_its_end_gets_a_new_connection_at_once() {
+    for (ends_at, dials) in [(20, 1), (4, 2)] {
+        let (server, node, _overdue) = behind().await;
+        let stage = LeaseStage::Held(Instant::from_epoch(Duration::from_secs(ends_at)));
+
+        let _renewal = send_at_stage(&node, extend(1, 3_100), stage).await;
+        after(500).await;
+        assert_eq!(server.dialled(), dials);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_server_gets_two_copies_of_a_release_and_the_third_after_a_reply() {
+    let (server, node) = rig([]);
+    prove(&server, &node, 0).await;
+    server.test_idle();
+    let copies = || {
+        let calls = (0..server.dialled()).flat_map(|connection| server.calls(connection));
+        calls.filter(|call| call.ends_with("07")).count()
+    };
+
+    let _release = send(&node, &delete(7, 500)).await;
+    after(50_000).await;
+    assert_eq!(copies(), 2);
+    assert!(server.dialled() <= 10, "{}", server.dialled());
+
+    server.reply(server.dialled() - 1, 0, Ok(Value::Int(0)));
+    settle().await;
+    assert_eq!(copies(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_task_writes_a_renewal_and_blames_no_server() {
+    let (server, node) = rig([]);
+    prove(&server, &node, 0).await;
+    server.test_idle();
+    after(10_000).await;
+
+    // The test of the idle connection and the renewal take a turn of 2 s each.
+    let renewal = send(&node, &extend(1, 10_500)).await;
+    for call in [1, 2] {
+        tokio::time::advance(Duration::from_secs(2)).await;
+        node.handle_timeout();
+        settle().await;
+
+        let state = node.health().state(server.now());
+        assert!(!matches!(state, NodeState::Down { .. }), "{state:?}");
+        server.reply(0, call, Ok(Value::Int(1)));
+        settle().await;
+    }
+
+    assert_eq!(renewal.await.unwrap(), Ok(Reply::Int(1)));
+    assert_eq!(server.dialled(), 1);
+}
