@@ -12,7 +12,7 @@ use futures_util::future::select;
 use redlock_core::{Cause, CauseKind, Fault, Instant, Quarantine, Reply};
 
 use crate::request::{HealthEvent, HealthTracker, NodeState};
-use crate::runtime::{AnyRuntime, Runtime as _, lock};
+use crate::runtime::{AnyRuntime, Runtime as _, lock, timeout};
 
 /// Judges a node by the results of its requests.
 ///
@@ -174,6 +174,9 @@ impl Expected {
 
         // On an idle runtime, the turns take a quarter of the request's time at most.
         let quarter = due.saturating_since(self.runtime.now()) / 4;
+
+        // The caller makes the first poll, perhaps in a runtime that has stopped, whose timers panic.
+        timeout::yield_now().await;
         for _ in (1..=TURNS).take_while(|&turns| TURN * turns <= quarter) {
             let next = self.runtime.now().saturating_add(TURN);
             self.runtime.sleep_until(next).await;

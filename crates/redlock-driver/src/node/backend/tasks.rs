@@ -22,6 +22,8 @@ pub(super) struct RequestTasks {
     order: Order,
     /// On etcd, a result takes several turns of the runtime, however fast the server is.
     is_etcd: bool,
+    /// A user's connection has a task of its own, so its results take several turns too.
+    is_connection: bool,
     runtime: Option<AnyRuntime>,
     tasks: Arc<Mutex<Tasks>>,
     observer: Option<Arc<Observer>>,
@@ -61,6 +63,7 @@ impl RequestTasks {
         Self {
             order,
             is_etcd: false,
+            is_connection: false,
             runtime: options.runtime.clone(),
             tasks: Arc::default(),
             observer: options.health.observer.clone(),
@@ -70,6 +73,11 @@ impl RequestTasks {
 
     pub(super) const fn for_etcd(mut self, is_etcd: bool) -> Self {
         self.is_etcd = is_etcd;
+        self
+    }
+
+    pub(super) const fn for_connection(mut self) -> Self {
+        self.is_connection = true;
         self
     }
 
@@ -92,10 +100,12 @@ impl RequestTasks {
 
         let reply = start(request);
         let is_etcd = self.is_etcd;
+        // Only `send` passes the time. Other futures may be polled where the runtime has no timers.
+        let allows_turns = is_etcd || (self.is_connection && now.is_some());
         let is_release = request.role == Role::Release;
         async move {
             let reply = match &mut expected {
-                Some(expected) if is_etcd => expected.allow_turns(reply).await,
+                Some(expected) if allows_turns => expected.allow_turns(reply).await,
                 _ => reply.await,
             };
 

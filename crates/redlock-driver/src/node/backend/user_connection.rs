@@ -23,7 +23,7 @@ impl<C: Connection> UserConnection<C> {
         let node = UnmanagedConnection::new(connection, options.runtime.clone());
         Self {
             node,
-            tasks: RequestTasks::new(Order::FirstPolls, options),
+            tasks: RequestTasks::new(Order::FirstPolls, options).for_connection(),
         }
     }
 
