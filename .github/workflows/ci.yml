@@ -69,6 +69,7 @@ jobs:
           - late-sentinels
           - outages
           - simulation
+          - fleets
           - random
           - model
           - fuzz

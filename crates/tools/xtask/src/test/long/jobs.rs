@@ -67,6 +67,7 @@ pub(super) const JOBS: &[LongJob] = &[
         &[tests(DRILLS, &["repeated::", "paused::"])],
     ),
     optimized("simulation", SIMULATION, &[SEEDS]),
+    optimized("fleets", SIMULATION, &[FLEETS]),
     job(
         "random",
         &[DIFFERENTIAL, DIFFERENTIAL.on_valkey(), NODE_MACHINE],
@@ -217,8 +218,12 @@ const SEEDS: Selection = tests(
         "ten_waiters_for_each",
         "service_recovers",
         "capacity_is_served",
+        "no_key_stays_after_an_outage_that_follows_a_failover",
+        "--skip=fleet::",
     ],
 );
+
+const FLEETS: Selection = tests("tests/simulation/src/lib.rs", &["fleet::"]);
 
 const DIFFERENTIAL: Selection = tests(
     "tests/tests/differential/main.rs",
@@ -362,9 +367,10 @@ mod tests {
                 .flat_map(Selection::names)
                 .any(|name| text.contains(name))
         };
-        // The drills and the tests of an upgrade are not selected by name, and the helpers have no long form.
+        // The drills, the fleets and the tests of an upgrade are not selected by name, and the helpers have no long form.
         let exempt = [
             "/drills/",
+            "simulation/src/fleet/",
             "tests/released/tests/",
             "suite/support.rs",
             "util/watchdog.rs",
