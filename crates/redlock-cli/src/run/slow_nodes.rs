@@ -86,7 +86,7 @@ fn is_interrupted(outcome: &Outcome) -> bool {
         Outcome::Fault(fault) => {
             let cause = fault.cause();
             let is_broken = matches!(cause.kind(), CauseKind::Stale | CauseKind::Disconnected);
-            // After late replies, the library holds attempts back, even the only one of a process.
+            // After late replies, an attempt may find no room beside those for other resources.
             let is_slow = cause.is_timeout() || cause.kind() == CauseKind::Overloaded;
             is_slow || is_broken || cause.problem() == Problem::NoLeader
         }

@@ -455,6 +455,10 @@ impl LockedLease {
 
 /// The window of the manager.
 impl LockedLease {
+    pub(super) const fn was_paused(&self) -> bool {
+        self.admission.was_paused()
+    }
+
     /// Takes an attempt that has become due to the window, or removes one that has stopped waiting.
     #[inline]
     pub(super) fn update_admission<R>(

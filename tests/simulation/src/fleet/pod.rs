@@ -148,7 +148,7 @@ impl Pod {
         );
 
         self.ledger().successors += 1;
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 
     async fn claim_items(self: &Arc<Self>, queue: &Claims<Simulated>) {

@@ -19,6 +19,8 @@ use crate::runtime::lock;
 #[derive(Default)]
 pub(crate) struct Admission {
     state: AdmissionState,
+    /// The attempt was in a pause when it last stopped waiting.
+    was_paused: bool,
     /// The oldest attempt that has timed out, and may still get its replies.
     overdue: Option<Box<OverdueAttempt>>,
     /// The leases that have got room from this one. They are to be told outside the lock.
@@ -57,6 +59,10 @@ impl Admission {
             self.state,
             AdmissionState::Paused(_) | AdmissionState::Waiting(..)
         )
+    }
+
+    pub(crate) const fn was_paused(&self) -> bool {
+        self.was_paused
     }
 
     /// Enters the window with a new attempt, or else waits there. Returns whether it has entered.
@@ -184,6 +190,8 @@ impl Admission {
 
     fn leave_window(&mut self, now: Instant, end: SlotEnd) {
         let state = mem::take(&mut self.state);
+        self.was_paused = matches!(state, AdmissionState::Paused(_));
+
         let mut window;
         match &state {
             AdmissionState::Outside | AdmissionState::Paused(_) => return,

@@ -57,6 +57,10 @@ impl LateBackoff {
             return None;
         }
 
+        if sent_at.saturating_since(self.read_at) > MAX_AGE {
+            self.late_rounds = 0;
+        }
+
         self.late_rounds = self.late_rounds.saturating_add(1);
         self.read_at = now;
         self.took = now.saturating_since(sent_at);
@@ -77,6 +81,9 @@ impl LateBackoff {
 /// A manager may notice this much later that its server has caught up.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
+/// An older late reply belongs to another stall.
+const MAX_AGE: Duration = Duration::from_secs(20);
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -95,6 +102,7 @@ mod tests {
 
         backoff.on_timely_reply();
         assert_eq!(backoff.on_late_reply(at(9_000), at(6_000), 0), None);
+        assert_eq!(backoff.on_late_reply(at(63_000), at(60_000), 0), None);
     }
 
     #[test]

@@ -172,7 +172,7 @@ impl<L> AcquireWindow<L> {
     pub(crate) fn on_late_reply(&mut self, now: Instant, slot: WindowSlot, random: u64) {
         let pause = self.backoff.on_late_reply(now, slot.sent_at, random);
         if pause.is_some() {
-            self.size.shrink();
+            self.size.on_pause(slot.sample(now));
             self.postpone_opening(now, slot.timeout);
         }
     }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use redlock_core::Instant;
+use redlock_core::{Config, Instant};
 
 use crate::request::MAX_WINDOW;
 
@@ -140,8 +140,21 @@ impl WindowSize {
         self.shrink();
     }
 
+    /// Learns from the late reply that has begun a pause.
+    pub(super) fn on_pause(&mut self, sample: Sample) {
+        let usual_timeout = match self.last_reply {
+            Some(reply) => reply.timeout,
+            None => Config::default().operation_timeout(),
+        };
+
+        // If only this lock's timeout is too short for the server, the others keep their room.
+        if sample.took >= usual_timeout {
+            self.shrink();
+        }
+    }
+
     /// Lets only a few attempts in, until one gets its replies in time.
-    pub(super) fn shrink(&mut self) {
+    fn shrink(&mut self) {
         // If the server has only stalled, the size that has worked before is right afterwards.
         let proven = match self.last_reply {
             Some(reply) => reply

@@ -323,6 +323,7 @@ impl<S> NodeMachine<S> {
                 ));
             }
             LeaseStage::Held(until) => self.silence.on_renewal(until.saturating_since(now)),
+            LeaseStage::Other if entry.request.role == Role::Release => self.silence.on_release(),
             LeaseStage::NotAcquired | LeaseStage::Other => {}
         }
 
@@ -373,7 +374,7 @@ impl<S> NodeMachine<S> {
         let mut written_at = self.connections.current()?.oldest_written_at()?;
 
         // Until this connection replies, the server may still have the commands of the last one.
-        if self.silence.is_server_silent()
+        if self.silence.shows_backlog(now.saturating_since(written_at))
             && let Some(last) = self.connections.retired().last()
             && let Some(earlier) = last.oldest_written_at()
         {
@@ -551,6 +552,18 @@ impl<S> NodeMachine<S> {
     /// Takes the replies to a batch, or the error of its connection. Ends the tries of its
     /// requests, and then decides what becomes of the connection.
     pub(crate) fn on_replies(&mut self, now: Instant, batch: BatchId, result: CallResult) {
+        self.on_replies_after_lag(now, Duration::ZERO, batch, result);
+    }
+
+    /// Does what [`on_replies`](Self::on_replies) does, for replies that may have been unread for
+    /// the time `lag`.
+    pub(crate) fn on_replies_after_lag(
+        &mut self,
+        now: Instant,
+        lag: Duration,
+        batch: BatchId,
+        result: CallResult,
+    ) {
         let generation = batch.generation;
         let was_stalled = self.connections.stalled() == Some(generation);
         let Some(connection) = self.connections.get_mut(generation) else {
@@ -564,7 +577,8 @@ impl<S> NodeMachine<S> {
         if current_works || was_stalled {
             self.silence.end_backoff();
         }
-        if replies.broken().is_none() {
+        let shows_latency = replies.broken().is_none() && replies.took() >= lag;
+        if shows_latency {
             self.silence.on_reply(now, replies.took());
         }
 

@@ -155,9 +155,10 @@ impl<R: Connect> NodeTask<R> {
                     values,
                     at_once: false,
                 };
-                let machine = &mut self.shared.lock().machine;
-                machine.on_replies(now, batch, result);
-                machine.take_replies(&mut self.replies);
+                let mut state = self.shared.lock();
+                let lag = now.saturating_since(state.read_until(now));
+                state.machine.on_replies_after_lag(now, lag, batch, result);
+                state.machine.take_replies(&mut self.replies);
             }
 
             while !budget.is_spent()

@@ -1,7 +1,7 @@
 //! Records the steps of a dial's attempts, and decides which attempts are worth their cost. Does no
 //! I/O.
 //!
-//! A TCP handshake or a login costs a server little, so another attempt follows within 3 s. A TLS
+//! A TCP handshake or a login costs a server little, so another attempt follows within 2 s. A TLS
 //! handshake costs it milliseconds, even if the client has given up. If hundreds of clients began
 //! one each second, a server that is behind would never catch up. A provider of credentials may be
 //! as expensive. So an attempt that has reached one of these is kept, and the next one to the same

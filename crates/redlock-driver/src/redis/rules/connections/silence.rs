@@ -25,6 +25,8 @@ pub(crate) struct SilenceLimit {
     handshake: Option<Duration>,
     /// How many silent connections were replaced since the last reply on the current one.
     replacements: u32,
+    /// A lease was released since then, for which other clients may be waiting.
+    has_release: bool,
 }
 
 impl SilenceLimit {
@@ -35,6 +37,7 @@ impl SilenceLimit {
             round_trip: MAX_ROUND_TRIP,
             handshake: is_tls.then_some(Duration::ZERO),
             replacements: 0,
+            has_release: false,
         }
     }
 
@@ -49,10 +52,17 @@ impl SilenceLimit {
     }
 
     /// Returns the limit unless a new request asks for another connection. While the server is
-    /// silent, only releases need one then, and no caller waits for them.
+    /// silent, the clean-up of failed attempts is not worth as many connections.
     pub(crate) fn without_new_request(&self, now: Instant) -> Duration {
-        let factor = if self.is_server_silent() { 3 } else { 1 };
+        let can_wait = self.is_server_silent() && !self.has_release;
+        let factor = if can_wait { 4 } else { 1 };
         (self.at(now) * factor).min(MAX_LIMIT)
+    }
+
+    /// Returns whether a new connection has owed its first reply for so long that the last one was
+    /// probably silent because of the server.
+    pub(crate) fn shows_backlog(&self, unanswered_for: Duration) -> bool {
+        self.is_server_silent() && unanswered_for >= 2 * self.round_trip
     }
 
     /// Returns whether the replacement of a silent connection has been replaced too.
@@ -94,10 +104,16 @@ impl SilenceLimit {
     /// Ends the backoff, because the connection in use has replied or the server is replaced.
     #[inline]
     pub(crate) const fn end_backoff(&mut self) {
+        self.has_release = false;
         if self.is_server_silent() {
             self.replacements = 0;
             self.limit = Duration::ZERO;
         }
+    }
+
+    /// Notes the release of a lease that was held.
+    pub(crate) const fn on_release(&mut self) {
+        self.has_release = true;
     }
 
     /// Leaves a lease that is being renewed enough of its validity for a try on a new connection.

@@ -95,7 +95,7 @@ async fn silent_server_gets_two_copies_of_a_release_and_the_third_after_a_reply(
         calls.filter(|call| call.ends_with("07")).count()
     };
 
-    let _release = send(&node, &delete(7, 500)).await;
+    let _release = send_at_stage(&node, delete(7, 500), LeaseStage::NotAcquired).await;
     after(50_000).await;
     assert_eq!(copies(), 2);
     assert!(server.dialled() <= 10, "{}", server.dialled());
@@ -127,4 +127,9 @@ async fn late_task_writes_a_renewal_and_blames_no_server() {
 
     assert_eq!(renewal.await.unwrap(), Ok(Reply::Int(1)));
     assert_eq!(server.dialled(), 1);
+
+    // Those replies were not late, so a dead connection is replaced as soon as ever.
+    let _unanswered = send(&node, &set(2, 14_500)).await;
+    after(500).await;
+    assert_eq!(server.dialled(), 2);
 }
