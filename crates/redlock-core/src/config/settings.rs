@@ -163,7 +163,10 @@ impl Config {
 
     /// Returns after how many failed renewals in a row the lease is given up, or `None` if renewal
     /// goes on while the lease is valid.
-    pub(crate) const fn renew_attempts(&self) -> Option<NonZeroU32> {
+    /// For `redlock-driver` too, and not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn renew_attempts(&self) -> Option<NonZeroU32> {
         self.renew_attempts
     }
 

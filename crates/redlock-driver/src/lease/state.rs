@@ -230,6 +230,10 @@ impl LockedLease {
     #[inline]
     pub(super) fn stage(&self) -> LeaseStage {
         match self.machine.valid_until() {
+            // With a limit on its tries, a lease is never far from its end.
+            Some(_) if self.machine.spec().config().renew_attempts().is_some() => {
+                LeaseStage::Held(self.now)
+            }
             Some(until) => LeaseStage::Held(until),
             None if self.commands.was_acquired() => LeaseStage::Other,
             None => LeaseStage::NotAcquired,

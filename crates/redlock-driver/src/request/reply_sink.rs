@@ -46,7 +46,7 @@ pub(crate) struct SendOptions {
 pub(crate) enum LeaseStage {
     /// It has never been held, so its releases clean up after failed attempts.
     NotAcquired,
-    /// It is held until this time.
+    /// It is held, and may be lost from this time on.
     Held(Instant),
     /// It has been held, or the request has no lease.
     #[default]

@@ -87,7 +87,7 @@ impl State {
         };
         let more = more + split_votes * 6 * attempt;
         let mut bound = more + acquire_bound(call, attempt);
-        if self.may_lack_room(call.client, call.begun) {
+        if self.may_lack_room(call.client, call.begun) || self.may_pause(call.client, call.begun) {
             bound += attempt;
         }
         if matches!(call.mode, Mode::Acquire | Mode::Run) {

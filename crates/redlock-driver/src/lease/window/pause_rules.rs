@@ -7,8 +7,6 @@ use std::time::Duration;
 
 use redlock_core::Instant;
 
-use crate::redis::connect::backoff;
-
 /// The backoff after replies that have come after their timeouts.
 ///
 /// A single stall causes no pause, and neither does a server that does not reply at all.
@@ -72,8 +70,8 @@ impl LateBackoff {
             .took
             .saturating_mul(self.late_rounds)
             .min(MAX_PAUSE / 2);
-        let pause = shortest + backoff::part_of(shortest, random);
-        self.paused_until = now.saturating_add(pause);
+        let jitter = shortest / 256 * u32::from(random as u8);
+        self.paused_until = now.saturating_add(shortest + jitter);
         Some(self.paused_until)
     }
 }

@@ -230,7 +230,7 @@ impl Round {
 
 const MIN_SIZE: f64 = 1.0;
 
-const MAX_SLOW_ROUNDS: u8 = 6;
+const MAX_SLOW_ROUNDS: u8 = 4;
 
 /// The largest window while the server works off a backlog.
 const DRAINING_SIZE: f64 = 2.0;

@@ -55,7 +55,7 @@ use crate::request::{
 /// - A connection that has not replied for the timeout of a request and the [`SilenceLimit`] is
 ///   retired, and another one is opened. If it replies before the other is open, it is used again.
 ///   After an I/O error a connection is closed. If a second one in a row breaks without any reply,
-///   the node is down.
+///   or a third is silent, the node is down.
 /// - A release also goes to each retired connection on which its acquire is unanswered.
 /// - A release is sent again until its reply is final or its key must have expired. No other
 ///   request is sent again while its earlier try may still be executed.
@@ -1026,6 +1026,14 @@ impl<S> NodeMachine<S> {
         self.dial_at(now, now.saturating_add(backoff::NEEDED));
     }
 
+    /// Starts a planned dial if it was due `by` then. It fails no request, so it need not wait until
+    /// a late task judges timeouts.
+    pub(crate) fn dial_if_due(&mut self, now: Instant, by: Instant) {
+        if self.dialer.planned_at().is_some_and(|at| at <= by) {
+            self.dial_at(now, now);
+        }
+    }
+
     /// Ends the pause of a node that is down, and makes the pauses after it short again.
     pub(crate) fn dial_now(&mut self, now: Instant) {
         if !self.phase.is_down() {
@@ -1213,7 +1221,7 @@ impl<S> NodeMachine<S> {
     }
 
     /// Leaves the current connection, which has broken or stalled. Requests wait for the next one.
-    /// But if it has broken without any reply, and follows another failure, the node is down.
+    /// But if it has never replied, and follows another failure, the node is down.
     fn disconnect(&mut self, now: Instant, reason: LeaveReason) {
         // A connection under test is not counted: it may have been dropped only for being idle.
         let has_never_replied = self.phase.is_up() && self.connections.replied_at().is_none();
@@ -1221,7 +1229,9 @@ impl<S> NodeMachine<S> {
         self.leave(now, reason.clone());
 
         if has_never_replied {
-            if self.backoff.has_failed() && reason != LeaveReason::Stalled {
+            // Calls outlast a short stall of the server only if they may wait.
+            let may_be_short_stall = reason == LeaveReason::Stalled && !self.silence.is_repeated();
+            if self.backoff.has_failed() && !may_be_short_stall {
                 self.go_down(now, reason.to_outage());
                 return;
             }

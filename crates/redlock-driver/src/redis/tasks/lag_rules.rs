@@ -48,13 +48,15 @@ impl TaskLag {
         self.due_at = Some(self.due_at.map_or(now, |due_at| due_at.min(now)));
     }
 
-    /// Counts a turn.
-    pub(super) fn on_timer_fired(&mut self, now: Instant) {
+    /// Counts a turn, and returns the time of the previous one.
+    pub(super) fn on_timer_fired(&mut self, now: Instant) -> Instant {
+        let previous = self.turns[CATCH_UP_TURNS - 1];
         self.turns.rotate_left(1);
         self.turns[CATCH_UP_TURNS - 1] = now;
 
         self.turns_to_catch_up = self.turns_to_catch_up.saturating_sub(1);
         self.on_run(now);
+        previous
     }
 
     /// Returns when the timer is to fire for the machine's next `timeout`.

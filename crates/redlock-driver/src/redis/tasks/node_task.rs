@@ -192,9 +192,7 @@ impl<R: Connect> NodeTask<R> {
             self.poll_queries(cx);
             if poll_some(&mut self.timer, cx).is_some() {
                 let now = shared.runtime.now();
-                if let Some(task) = &mut shared.lock().task {
-                    task.on_timer_fired(now);
-                }
+                shared.lock().on_timer_fired(now);
                 shared.handle_timeout();
             }
 

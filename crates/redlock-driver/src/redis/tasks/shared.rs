@@ -220,6 +220,14 @@ impl<C> ManagedState<C> {
             .is_some_and(|next| task.needs_timer_for(next))
     }
 
+    /// Counts a turn of the task. One whole turn is enough for the reply that would save a dial.
+    pub(super) fn on_timer_fired(&mut self, now: Instant) {
+        if let Some(task) = &mut self.task {
+            let previous_turn = task.on_timer_fired(now);
+            self.machine.dial_if_due(now, previous_turn);
+        }
+    }
+
     /// Returns up to when the task has read the replies that had arrived.
     pub(super) fn read_until(&self, now: Instant) -> Instant {
         self.task.as_ref().map_or(now, |task| task.read_until(now))

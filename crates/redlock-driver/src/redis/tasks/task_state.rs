@@ -112,9 +112,10 @@ impl<C> TaskState<C> {
         deadline
     }
 
-    pub(super) fn on_timer_fired(&mut self, now: Instant) {
+    /// Notes that the timer has fired, and returns when it did so before.
+    pub(super) fn on_timer_fired(&mut self, now: Instant) -> Instant {
         self.wakes_at = None;
-        self.lag.on_timer_fired(now);
+        self.lag.on_timer_fired(now)
     }
 
     /// Notes since when the task should have set its timer, if this timeout needs a new one.
