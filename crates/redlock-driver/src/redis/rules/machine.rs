@@ -414,6 +414,11 @@ impl<S> NodeMachine<S> {
             Phase::Up if self.host.refusal(request).is_some() => {}
             Phase::Up if self.is_silent_again(now, request, options) => {
                 self.disconnect(now, LeaveReason::Stalled);
+
+                // This may be the last try of a lease, so it waits for the next connection.
+                if request.role == Role::Extend && self.phase.is_down() {
+                    self.connect(now);
+                }
             }
             Phase::Up if self.needs_idle_test(now) => self.begin_idle_test(now, request),
             Phase::Up => self.mark_used(now),

@@ -10,11 +10,12 @@ pub(crate) fn pause(failures: u32, longest: Duration, random: u64) -> Duration {
 }
 
 /// Returns how long a connection may be silent after this many others have been: a random time of
-/// 1 to 1.5 s after the first, and then of 1.5 to 2 s. A longer one would delay calls after the end
+/// 0.4 to 0.9 s after the first, and then of 1.5 to 2 s. A longer one would delay calls after the end
 /// of a partition.
 pub(crate) fn after_silence(silent_connections: u32, random: u64) -> Duration {
     let shortest = match silent_connections {
-        0 | 1 => Duration::from_secs(1),
+        // The last attempt of a default `acquire` still gets a third connection.
+        0 | 1 => Duration::from_millis(400),
         _ => Duration::from_millis(1_500),
     };
     shortest + part_of(NEEDED, random)

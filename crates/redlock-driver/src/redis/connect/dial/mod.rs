@@ -187,7 +187,7 @@ pub(crate) async fn within<T, F: Future<Output = Result<T, Cause>>>(
         let mut pause = CONNECT_TIMEOUT;
         if progress.has_connected() {
             let random = random_seed(runtime).unwrap_or_default();
-            pause = backoff::after_silence(number - 1, random);
+            pause = pause.max(backoff::after_silence(number, random));
         }
 
         let next_start = runtime.now().saturating_add(pause).min(deadline);

@@ -86,6 +86,20 @@ async fn only_a_lease_near_its_end_gets_a_new_connection_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn renewal_that_gives_up_a_silent_connection_is_written_on_the_next() {
+    let (server, node) = rig([]);
+    let mut sent = Vec::new();
+
+    for round in 0..5 {
+        sent.push(send(&node, &extend(1, 2_000 * round + 1_500)).await);
+        let calls = (0..server.dialled()).flat_map(|connection| server.calls(connection));
+        assert_eq!(calls.count(), sent.len());
+        after(2_000).await;
+    }
+    assert!(server.dialled() >= 4);
+}
+
+#[tokio::test(start_paused = true)]
 async fn silent_server_gets_two_copies_of_a_release_and_the_third_after_a_reply() {
     let (server, node) = rig([]);
     prove(&server, &node, 0).await;

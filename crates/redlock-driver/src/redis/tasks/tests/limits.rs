@@ -115,8 +115,8 @@ async fn closing_fails_all_commands() {
     let retired = send(&node, &set(1, 100)).await;
     after(100).await;
     let behind = send(&node, &delete(1, 1_000)).await;
-    after(500).await;
-    let current = send(&node, &set(2, 1_000)).await;
+    after(100).await;
+    let current = send(&node, &set(2, 300)).await;
     node.close();
     for sent in [retired, behind] {
         assert_eq!(sent.await.unwrap(), Err(Fault::Unknown(closed.clone())));
