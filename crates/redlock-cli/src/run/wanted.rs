@@ -3,7 +3,7 @@
 use std::env;
 use std::time::Duration;
 
-use redlock_tokio::{AnyLock, Config, Error, Lease, Lock, Manager};
+use redlock_tokio::{AnyLock, Config, ConfigBuilder, Error, Lease, Lock, Manager};
 
 use crate::args::{AcquireArgs, LeaseArgs, RunArgs, key_name, pasted};
 use crate::exit::Failure;
@@ -91,20 +91,17 @@ impl Wanted {
     /// vote, in which several clients each get a minority of the nodes. `acquire` then asks again,
     /// which does not count as an attempt. `try_acquire` gives up, so a job that all machines start
     /// at once could run on none.
-    pub(super) async fn acquire_once(&self) -> Result<Lease, Error> {
+    ///
+    /// `timeout` replaces the operation timeout, also for the lease.
+    pub(super) async fn acquire_once(&self, timeout: Option<Duration>) -> Result<Lease, Error> {
+        let once = |config: ConfigBuilder| match timeout {
+            Some(timeout) => config.attempts(1).operation_timeout(timeout),
+            None => config.attempts(1),
+        };
+
         match self {
-            Self::All(lock) => {
-                lock.clone()
-                    .configure(|config| config.attempts(1))
-                    .acquire()
-                    .await
-            }
-            Self::Any(lock) => {
-                lock.clone()
-                    .configure(|config| config.attempts(1))
-                    .acquire()
-                    .await
-            }
+            Self::All(lock) => lock.clone().configure(once).acquire().await,
+            Self::Any(lock) => lock.clone().configure(once).acquire().await,
         }
     }
 

@@ -5,7 +5,7 @@ use std::{env, fs, thread};
 
 use redis::cmd;
 use redlock_tests::harness::{
-    Dns, DnsAnswer, HANG_LIMIT, Server, own_servers, unused_address, wait_until,
+    Dns, DnsAnswer, HANG_LIMIT, Relay, Server, own_servers, unused_address, wait_until,
 };
 
 use crate::support::{Files, Running, ms, node_options, redlock};
@@ -22,6 +22,16 @@ fn program(urls: &[String], words: &str) -> Command {
 
 fn by_name(url: &str) -> [String; 1] {
     [url.replace("127.0.0.1", Dns::HOST)]
+}
+
+#[test]
+fn job_runs_although_each_reply_is_later_than_the_default_timeout() {
+    let server = Server::start();
+    let relay = Relay::start(server.address());
+    relay.delay_replies(ms(800));
+
+    let mut job = program(&[relay.url()], "run --resource r -- echo ran");
+    assert_eq!(Running::start(&mut job).finish().succeeded(), "ran\n");
 }
 
 #[test]
