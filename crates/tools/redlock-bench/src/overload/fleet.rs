@@ -113,6 +113,10 @@ impl Fleet {
         let mut warm_up = Vec::new();
         if !is_cold {
             held = service.hold(self.managers, self.start_interval()).await?;
+            // The first call of a worker sends the texts of the scripts. All at once would be a peak.
+            if matches!(self.work, Work::AddAndClaim) {
+                offer(&service, 5.0, self.managers / 5).await?;
+            }
             warm_up = offer(&service, self.rate, WARM_UP).await?;
         }
 
