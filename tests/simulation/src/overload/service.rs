@@ -147,13 +147,18 @@ async fn request(world: World, lock: Lock<Simulated>, call: Call, tally: Arc<Mut
     }
 }
 
+/// Returns whether an attempt was not sent, because the window was full or paused.
+fn is_refusal(error: &str) -> bool {
+    error.contains(REFUSAL) || error.contains("its last replies came too late")
+}
+
 impl Tally {
     fn count(&mut self, error: Option<impl Display>, took: Millis) {
         self.longest_acquire = self.longest_acquire.max(took);
 
         match error {
             None => self.served += 1,
-            Some(error) if error.to_string().contains(REFUSAL) => {
+            Some(error) if is_refusal(&error.to_string()) => {
                 self.refused += 1;
             }
             Some(_) => self.failed += 1,

@@ -112,6 +112,7 @@ async fn retired_connections_are_bounded() {
 async fn closing_fails_all_commands() {
     let closed = Cause::new(CauseKind::Closed);
     let (server, node) = rig([]);
+    prove(&server, &node, 0).await;
     let retired = send(&node, &set(1, 100)).await;
     after(100).await;
     let behind = send(&node, &delete(1, 1_000)).await;
