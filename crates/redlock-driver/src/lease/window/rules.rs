@@ -296,9 +296,10 @@ mod tests {
             end_all(&mut window, slots, end);
         }
 
-        // Callers wait, so each reply makes room for the next attempts.
+        // Callers wait, so each reply makes room for the next attempts. For four of these rounds,
+        // the window waits for the backlog of other clients.
         let mut slots = fill(&mut window, 501);
-        for now in (1..=25).map(|round| 501 + 400 * round) {
+        for now in (1..=29).map(|round| 501 + 400 * round) {
             window.size.postpone_opening(at(now), TIMEOUT);
             for slot in mem::take(&mut slots) {
                 window.leave(at(now), slot, SlotEnd::Replied);
