@@ -163,7 +163,7 @@ impl Pod {
         Ok(match self {
             Self::Leases(manager, _) | Self::Worker(manager, _) => {
                 let lock = manager.lock(resource).auto_renew(Renewal::ThirdOfTtl);
-                let lease = lock.acquire_within(Duration::from_secs(10)).await?;
+                let lease = lock.acquire_within(Duration::from_secs(25)).await?;
                 Box::new(move || lease.is_valid())
             }
             Self::Threads(manager) => {
