@@ -60,6 +60,9 @@ impl Figures {
 
         // The onset takes up much of a short peak.
         let least_share = match (plan.event, plan.seconds) {
+            // Probes pass no window, and waiters also pay for their lines.
+            (Event::Peak, _) if matches!(plan.call, Call::Probe) => 0.1,
+            (Event::Peak, _) if matches!(plan.call, Call::AcquireWithin) => 0.3,
             (Event::Peak, 20..) => 0.6,
             (Event::Peak, _) => 0.3,
             _ => 0.0,

@@ -25,6 +25,8 @@ pub(crate) struct Link {
     pub(crate) read_at: Millis,
     /// When the replies arrive that take longer than the shortest timeout.
     pub(super) late_replies: Vec<Millis>,
+    /// How long the slowest of them has taken.
+    pub(crate) longest_late_reply: Millis,
     pub(super) kind: LinkKind,
     pub(super) opened_at: Millis,
     /// When it first carried a command after its lifetime.

@@ -256,7 +256,10 @@ impl State {
 
             let replied_at = self.links[link].last_reply_at;
             if replied_at >= command.written_at + self.scenario.timeout {
-                self.links[link].late_replies.push(replied_at);
+                let link = &mut self.links[link];
+                link.late_replies.push(replied_at);
+                link.longest_late_reply =
+                    link.longest_late_reply.max(replied_at - command.written_at);
             }
         }
     }
@@ -270,13 +273,19 @@ impl State {
         late.clone().count() >= 2 && late.any(|at| since < at + BACKGROUND_PAUSE)
     }
 
-    /// Returns how much later the client of a silent link may dial, because an earlier link was silent too.
+    /// Returns how much later the client of a silent link may dial, because an earlier link was silent too, or
+    /// a reply was late.
     fn pause_after_silence(&self, link: usize) -> Millis {
         let Link { client, server, .. } = self.links[link];
         let mut earlier = self.links[..link]
             .iter()
             .filter(|it| it.client == client && it.server == server);
-        if earlier.any(|it| it.is_silent && !it.is_cut) {
+        let all = earlier.clone().chain([&self.links[link]]);
+        let longest = all.map(|it| it.longest_late_reply).max().unwrap_or(0);
+
+        if longest > 0 {
+            (2 * longest).clamp(2_000, 10_000)
+        } else if earlier.any(|it| it.is_silent && !it.is_cut) {
             2_000
         } else {
             0
