@@ -231,7 +231,8 @@ impl State {
             }
             NotAcquiredReason::Unreachable => {
                 self.count(Situation::Unreachable.name());
-                ("unreachable", refusals == 0 && disturbed > spare)
+                let has_cause = disturbed > spare || self.may_pause(call.client, call.begun);
+                ("unreachable", refusals == 0 && has_cause)
             }
             NotAcquiredReason::SplitVote => ("split-vote", refusals > 0 && spare > 0),
             NotAcquiredReason::Mixed => (
