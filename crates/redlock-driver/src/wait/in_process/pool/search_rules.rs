@@ -311,8 +311,8 @@ const fn gcd(one: usize, other: usize) -> usize {
     }
 }
 
-/// The most attempts at a time. It is far below the number of commands that a connection takes, so
-/// other leases keep their room.
+/// The most attempts at a time, so that a search does not fill the manager's window. Without it,
+/// other leases take twice as long beside 5,000 callers at a round trip of 150 ms.
 const MAX_IN_FLIGHT: usize = 256;
 /// The scan does not pause while it finds one free resource in this many.
 const SCAN_AFTER_SUCCESS: usize = 8;
