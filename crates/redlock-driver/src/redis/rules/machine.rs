@@ -289,13 +289,7 @@ impl<S> NodeMachine<S> {
         let mut entry = Entry::new(id, request, sink);
 
         match self.admit(now, &mut entry, options) {
-            Ok(())
-                if self
-                    .backlog(now)
-                    .is_some_and(|it| must_hold_back(&entry, it)) =>
-            {
-                self.waiting.hold_back(entry);
-            }
+            Ok(()) if self.is_behind_for(now, &entry) => self.waiting.hold_back(entry),
             Ok(()) => self.waiting.push(entry),
             Err(cause) => self.finish(now, entry.end_try(Err(Fault::NotExecuted(cause)))),
         }
@@ -322,7 +316,7 @@ impl<S> NodeMachine<S> {
                     "its acquire was not sent",
                 ));
             }
-            LeaseStage::Held(until) => self.silence.on_renewal(until.saturating_since(now)),
+            LeaseStage::Held(until) => self.silence.on_renewal(now, until),
             LeaseStage::Other if entry.request.role == Role::Release => self.silence.on_release(),
             LeaseStage::NotAcquired | LeaseStage::Other => {}
         }
@@ -339,13 +333,13 @@ impl<S> NodeMachine<S> {
             self.health.expect_reply(timeout, self.unanswered());
             self.dialer.raise_timeout(options.reply_timeout);
             self.out.wake_at(entry.request.deadline);
+            self.prepare_connection(now, &entry.request, options);
 
             // If this is a release, its acquire may still be executed on a retired connection. A
             // copy of the release then follows it there.
             for retired in self.connections.retired_mut() {
                 self.releases.follow_acquire(retired, entry);
             }
-            self.prepare_connection(now, &entry.request, options);
         }
 
         let max_unanswered = admission::max_unanswered(&entry.request, &self.releases);
@@ -381,6 +375,13 @@ impl<S> NodeMachine<S> {
             written_at = earlier;
         }
         Some(now.saturating_since(written_at))
+    }
+
+    /// Returns whether the server is so far behind that this request is held back.
+    #[inline]
+    fn is_behind_for(&self, now: Instant, entry: &Entry<S>) -> bool {
+        let backlog = self.backlog(now);
+        backlog.is_some_and(|backlog| must_hold_back(entry, backlog))
     }
 
     /// Lets the requests through that the backlog does not hold back any more.

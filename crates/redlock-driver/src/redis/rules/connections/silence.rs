@@ -27,6 +27,8 @@ pub(crate) struct SilenceLimit {
     replacements: u32,
     /// A lease was released since then, for which other clients may be waiting.
     has_release: bool,
+    /// When a lease ends that was renewed since then, and has no time for the backoff.
+    lease_ends_at: Instant,
 }
 
 impl SilenceLimit {
@@ -38,13 +40,16 @@ impl SilenceLimit {
             handshake: is_tls.then_some(Duration::ZERO),
             replacements: 0,
             has_release: false,
+            lease_ends_at: Instant::EPOCH,
         }
     }
 
     /// Returns the limit at this time.
     #[inline]
     pub(crate) fn at(&self, now: Instant) -> Duration {
-        if now < self.expires_at {
+        if self.is_server_silent() && now < self.lease_ends_at {
+            self.limit.min(self.handshake.unwrap_or_default())
+        } else if now < self.expires_at {
             self.limit
         } else {
             Duration::ZERO
@@ -105,6 +110,7 @@ impl SilenceLimit {
     #[inline]
     pub(crate) const fn end_backoff(&mut self) {
         self.has_release = false;
+        self.lease_ends_at = Instant::EPOCH;
         if self.is_server_silent() {
             self.replacements = 0;
             self.limit = Duration::ZERO;
@@ -117,8 +123,13 @@ impl SilenceLimit {
     }
 
     /// Leaves a lease that is being renewed enough of its validity for a try on a new connection.
-    pub(crate) fn on_renewal(&mut self, validity_left: Duration) {
+    pub(crate) fn on_renewal(&mut self, now: Instant, valid_until: Instant) {
+        let validity_left = valid_until.saturating_since(now);
         self.limit = self.limit.min(validity_left / 2);
+
+        if validity_left < NEAR_END {
+            self.lease_ends_at = self.lease_ends_at.max(valid_until);
+        }
     }
 
     #[inline]
@@ -127,6 +138,9 @@ impl SilenceLimit {
         self.expires_at = now.saturating_add(MAX_LIFETIME);
     }
 }
+
+/// A lease with less validity would not outlast two pauses of the backoff.
+const NEAR_END: Duration = Duration::from_secs(4);
 
 const MAX_LIMIT: Duration = Duration::from_secs(10);
 
@@ -172,8 +186,10 @@ mod tests {
         silence.on_replaced(at(0), jitter);
         assert!(silence.at(at(0)) >= Duration::from_secs(1));
 
-        silence.on_renewal(Duration::from_millis(600));
-        assert_eq!(silence.at(at(0)), Duration::from_millis(300));
+        silence.on_renewal(at(0), at(600));
+        silence.on_replaced(at(0), jitter);
+        assert_eq!(silence.at(at(599)), Duration::ZERO);
+        assert!(silence.at(at(600)) >= Duration::from_secs(1));
 
         silence.end_backoff();
         assert_eq!(silence.at(at(0)), Duration::ZERO);

@@ -100,6 +100,18 @@ async fn renewal_that_gives_up_a_silent_connection_is_written_on_the_next() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn release_that_gives_up_a_silent_connection_follows_its_acquire_there() {
+    let (server, node) = rig([]);
+    let _first = send(&node, &set(1, 100)).await;
+    after(100).await;
+    let _second = send(&node, &set(2, 200)).await;
+    after(1_000).await;
+
+    let _release = send(&node, &delete(2, 1_200)).await;
+    assert_eq!([1, 2].map(|it| server.calls(it).len()), [2, 1]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn silent_server_gets_two_copies_of_a_release_and_the_third_after_a_reply() {
     let (server, node) = rig([]);
     prove(&server, &node, 0).await;
