@@ -93,6 +93,9 @@ pub(crate) async fn leave_useless_connections(
     let calls = async {
         // After a late reply, a client waits longer before it dials. Each prompt one halves that.
         if had_late_reply {
+            // The release of the previous check may still be on its way.
+            pause(2 * scenario.timeout).await;
+
             for _ in 0..5 {
                 let lease = plain_lock(world, manager).try_acquire().await?;
                 lease.release().await?;
