@@ -16,7 +16,7 @@ use tonic::transport::Endpoint;
 
 use super::connection::Connection;
 use super::error::connect_cause;
-use super::time::sleep_while_running;
+use super::time::{jittered, sleep_while_running};
 use crate::tls::Tls;
 
 /// Connects to one member.
@@ -33,7 +33,12 @@ struct Progress {
     step: Option<ConnectStep>,
     /// The address of the last connection.
     peer: Option<SocketAddr>,
+    /// A connection to this member has been open.
+    has_connected: bool,
 }
+
+/// Ends the step that is under way when it is dropped, because a dial may be given up in any step.
+struct StepGuard<'a>(&'a Connector);
 
 impl Connector {
     pub(super) fn new(runtime: Tokio, endpoint: Endpoint, tls: Arc<Tls>) -> Self {
@@ -70,22 +75,50 @@ impl Connector {
 
     /// Opens a connection. After the TCP handshake, the member has `limit` for its first reply.
     pub(super) async fn connect(&self, limit: Duration) -> Result<Connection, Cause> {
-        let connected = self.connect_tcp().await;
-        self.progress().step = None;
-        let (stream, dns_failure) = connected?;
-
+        let (stream, dns_failure) = self.connect_tcp().await?;
         let endpoint = self.tls.apply(self.name(), self.endpoint.clone()).await?;
+
+        // A fleet that starts at once makes handshakes slow, and has no lease to lose.
+        let may_redial = self.progress().has_connected;
+        let redial = self.redial(endpoint.clone());
         let open = Connection::open(&self.runtime, self.name(), endpoint, stream, dns_failure);
-        tokio::select! {
+        let connection = tokio::select! {
             biased;
-            opened = open => opened,
-            () = sleep_while_running(limit) => Err(Problem::NoReply.cause()),
+            opened = open => opened?,
+            connection = redial, if may_redial => connection,
+            () = sleep_while_running(limit) => return Err(Problem::NoReply.cause()),
+        };
+
+        self.progress().has_connected = true;
+        Ok(connection)
+    }
+
+    /// Tries one connection after the other, beside a handshake that gets no reply.
+    ///
+    /// A slow member needs all the time of that handshake. But a balancer may have passed it to a
+    /// frozen member, and held leases would end meanwhile.
+    async fn redial(&self, endpoint: Endpoint) -> Connection {
+        let pause = || sleep_while_running(jittered(REDIAL_INTERVAL));
+        pause().await;
+
+        loop {
+            let endpoint = endpoint.clone();
+            let open = async {
+                let (stream, dns_failure) = self.connect_tcp().await?;
+                Connection::open(&self.runtime, self.name(), endpoint, stream, dns_failure).await
+            };
+            tokio::select! {
+                biased;
+                Ok(connection) = open => return connection,
+                () = pause() => {}
+            }
         }
     }
 
     /// Looks up the host, and connects to one of its addresses. If these are from an earlier
     /// look-up, also returns why. Notes each step, for the errors of requests that time out.
     async fn connect_tcp(&self) -> Result<(TcpStream, Option<Cause>), Cause> {
+        let _step = StepGuard(self);
         let late = |_| Problem::NoConnection.cause().waiting_for(self.step());
 
         self.progress().step = Some(ConnectStep::LookUp);
@@ -135,3 +168,12 @@ impl Connector {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+impl Drop for StepGuard<'_> {
+    fn drop(&mut self) {
+        self.0.progress().step = None;
+    }
+}
+
+/// How long a handshake may be silent before a further one begins.
+const REDIAL_INTERVAL: Duration = Duration::from_secs(3);

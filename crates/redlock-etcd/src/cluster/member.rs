@@ -123,7 +123,7 @@ impl Member {
         let (sender, dial) = watch::channel(None);
         state.dial = Some(dial.clone());
         // Handshakes take several round trips, and cost the member more than a request.
-        let limit = 2 * state.max_silence;
+        let limit = 2 * state.backoff();
         let connector = Arc::clone(&state.connector);
         drop(guard);
 
@@ -172,8 +172,15 @@ impl State {
 
         self.dial = None;
         match result {
-            Ok(connection) => self.connection = Some(connection),
-            Err(cause) if cause.problem() == Problem::NoReply => self.on_silent(),
+            Ok(connection) => {
+                self.connection = Some(connection);
+                self.max_silence = self.backoff();
+            }
+            Err(cause) if cause.problem() == Problem::NoReply => {
+                self.on_silent();
+                // The old connection has been silent for the time of the dial too.
+                self.max_silence = MAX_SILENCE;
+            }
             Err(_) => {}
         }
     }
@@ -195,16 +202,23 @@ impl State {
             // If the dial fails, requests use this connection again.
             connection.reset();
             self.on_silent();
+            self.max_silence = self.backoff();
             return None;
         }
         Some(connection)
     }
 
-    /// Doubles the time until the next dial, because handshakes would keep an overloaded member
-    /// overloaded.
     fn on_silent(&mut self) {
         self.silent = MAX_DOUBLINGS.min(self.silent + 1);
-        self.max_silence = jittered(MAX_SILENCE * (1 << self.silent));
+    }
+
+    /// Returns for how long a new connection may be silent. The time doubles, because handshakes
+    /// would keep an overloaded member overloaded.
+    fn backoff(&self) -> Duration {
+        match self.silent {
+            0 => MAX_SILENCE,
+            doublings => jittered(MAX_SILENCE * (1 << doublings)),
+        }
     }
 }
 

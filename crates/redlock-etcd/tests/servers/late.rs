@@ -124,6 +124,21 @@ async fn renewal_that_waits_on_a_dead_connection_gets_a_new_one() {
     holder.hold().await;
 }
 
+/// A balancer passes connections to a frozen member until its health check fails.
+#[tokio::test]
+async fn lease_outlasts_three_new_connections_that_get_no_reply() {
+    let holder = Holder::start().await;
+    let connections = holder.relay.connections();
+    holder.relay.black_hole_new(true);
+    holder.relay.black_hole_existing();
+
+    let has_tried = async || holder.relay.connections() >= connections + 3;
+    eventually("three new connections", has_tried).await;
+    holder.relay.black_hole_new(false);
+
+    holder.hold().await;
+}
+
 #[tokio::test]
 async fn reply_that_its_caller_has_given_up_keeps_the_connection() {
     let servers = EtcdCluster::start(1);
