@@ -64,8 +64,9 @@ fn longer_timeout(config: &Config, failure: &NotAcquired, time_left: Duration) -
         return None;
     }
 
-    let longest = (config.ttl().as_duration() / 5).min(MAX_TIMEOUT);
-    Some(longest.min(time_left).max(config.operation_timeout()))
+    // The connection may be dead, so half of the time stays for further attempts.
+    let longest = (config.ttl().as_duration() / 5).min(time_left / 2);
+    Some(longest.max(config.operation_timeout()))
 }
 
 fn has_timed_out(outcome: &Outcome) -> bool {
@@ -129,9 +130,6 @@ fn is_restarting(outcome: &Outcome) -> bool {
 
 /// For how long the program goes on without `--wait` and `--timeout` while the nodes are slow.
 pub(super) const MAX_RETRY_TIME: Duration = Duration::from_secs(10);
-
-/// Leaves time for a further attempt, in case the connection is dead.
-const MAX_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {

@@ -35,6 +35,22 @@ fn job_runs_although_each_reply_is_later_than_the_default_timeout() {
 }
 
 #[test]
+fn longer_timeout_leaves_time_for_a_new_connection_within_at_least() {
+    let server = Server::start();
+    let relay = Relay::start(server.address());
+    relay.black_hole_new(true);
+
+    let words = "run --resource r --at-least 5500ms -- echo ran";
+    let mut job = Running::start(&mut program(&[relay.url()], words));
+    wait_until("the job has dialled again", HANG_LIMIT, || {
+        relay.connections() >= 2
+    });
+    relay.black_hole_new(false);
+
+    assert_eq!(job.finish().succeeded(), "ran\n");
+}
+
+#[test]
 fn slow_look_up_is_named_and_outlasted() {
     let Some(dns) = Dns::in_namespace() else {
         return;
