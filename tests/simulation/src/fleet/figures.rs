@@ -58,22 +58,13 @@ impl Figures {
             plan.ordinary_rate() * calm.len() as u64,
         );
 
-        // The onset takes up much of a short peak.
-        let least_share = match (plan.event, plan.seconds) {
-            // Probes pass no window, and waiters also pay for their lines.
-            (Event::Peak, _) if matches!(plan.call, Call::Probe) => 0.1,
-            (Event::Peak, _) if matches!(plan.call, Call::AcquireWithin) => 0.3,
-            (Event::Peak, 20..) => 0.6,
-            (Event::Peak, _) => 0.3,
-            _ => 0.0,
-        };
         let takes_leases = !matches!(plan.call, Call::Holder | Call::Probe | Call::Queue);
         let checks = [
             ("held", lost == 0 || plan.event == Event::Partition),
             ("recovery", recovery <= plan.recovery_seconds()),
             ("leftover", old_keys == 0),
             ("workers", plan.call != Call::Queue || completed >= 0.8),
-            ("share", share >= least_share),
+            ("share", share >= plan.least_share()),
             (
                 "deletes",
                 !takes_leases || plan.is_undersized() || deletes <= 2.0,

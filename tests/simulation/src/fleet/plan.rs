@@ -169,14 +169,44 @@ impl Plan {
         }
     }
 
-    /// Returns whether the servers take less than one request a second from each manager.
+    /// Returns whether the servers take less than one request a second from each manager, or less than three if
+    /// connections cost a handshake.
     pub(super) const fn is_undersized(&self) -> bool {
-        self.capacity < self.managers
+        match self.connection {
+            ConnectionKind::Multiplexed => self.capacity < 3 * self.managers,
+            ConnectionKind::Stream | ConnectionKind::Own => self.capacity < self.managers,
+        }
     }
 
     /// Returns how long after the end of the event the ordinary rate must be back.
     pub(super) const fn recovery_seconds(&self) -> u64 {
-        if self.is_undersized() { 20 } else { 10 }
+        match self.connection {
+            _ if !self.is_undersized() => 10,
+            ConnectionKind::Stream | ConnectionKind::Own => 20,
+            ConnectionKind::Multiplexed => 40,
+        }
+    }
+
+    /// Returns which share of the capacity must be served during the event.
+    pub(super) fn least_share(&self) -> f64 {
+        if self.event != Event::Peak {
+            return 0.0;
+        }
+
+        // Each manager learns of a peak from its own timeouts. The backlog from that lasts for seconds, and longer in
+        // a larger fleet.
+        let is_short_and_steep = self.seconds < 8 && self.peak > 200;
+        let is_mostly_onset = is_short_and_steep || self.capacity < 3 * self.managers;
+
+        match self.call {
+            // Probes pass no window, so only those are served that come before the backlog.
+            Call::Probe => 0.03,
+            _ if is_mostly_onset => 0.05,
+            // Waiters also pay for their lines.
+            Call::AcquireWithin => 0.3,
+            _ if self.seconds < 20 => 0.3,
+            _ => 0.6,
+        }
     }
 
     pub(super) const fn ordinary_rate(&self) -> u64 {

@@ -25,8 +25,7 @@ pub(super) async fn play(plan: Plan, world: World, choices: Choices) {
     let mut seconds = service.offer(plan.event_rate(), plan.seconds).await;
 
     // In a long run, this outlasts the leases that were not renewed since the event.
-    let tail = size(plan.recovery_seconds() + 5, 31);
-    capacity(&mut world.state()).set_rate(service.bytes_per_second);
+    let tail = size(0, 31).max(plan.recovery_seconds() + 5);
     seconds.extend(service.offer(plan.ordinary_rate(), tail).await);
 
     count_commands(&world.state(), begun_at, &mut seconds);
@@ -43,7 +42,6 @@ struct Service {
     choices: Choices,
     pods: Vec<Arc<Pod>>,
     ledger: Arc<Mutex<Ledger>>,
-    bytes_per_second: u64,
 }
 
 impl Service {
@@ -60,7 +58,6 @@ impl Service {
             choices,
             pods: (0..plan.managers as usize).map(pod).collect(),
             ledger,
-            bytes_per_second,
         }
     }
 
@@ -95,7 +92,7 @@ impl Service {
                 Event::Stall => state.freeze(node, span),
                 Event::SilentCut | Event::Partition => state.drop_packets(node, span),
                 Event::LostReplies => state.drop_replies(node, span),
-                Event::SlowServer => capacity(&mut state).set_rate(self.bytes_per_second / 4),
+                Event::SlowServer => capacity(&mut state).slow_down_until(end),
                 Event::Peak | Event::ColdStart => {}
             }
         }

@@ -13,6 +13,8 @@ pub(crate) struct Capacity {
     period: Millis,
     /// For each server, the microsecond in which it has done all work so far.
     busy_until: BTreeMap<usize, u64>,
+    /// Until then, all work takes [`SLOWDOWN`] times as long.
+    slow_until: Millis,
     charged_bytes: u64,
 }
 
@@ -23,13 +25,14 @@ impl Capacity {
             connection_cost,
             period,
             busy_until: BTreeMap::new(),
+            slow_until: 0,
             charged_bytes: 0,
         }
     }
 
-    /// Changes the rate for the work that arrives from here on.
-    pub(crate) const fn set_rate(&mut self, bytes_per_second: u64) {
-        self.bytes_per_second = bytes_per_second;
+    /// Slows all servers down until `end`. What they have not done by then goes at the full rate.
+    pub(crate) const fn slow_down_until(&mut self, end: Millis) {
+        self.slow_until = end;
     }
 
     /// Returns the cost of all work that any server has got.
@@ -64,7 +67,14 @@ impl Capacity {
         self.charged_bytes += bytes;
 
         let until = self.busy_until.entry(server).or_default();
-        *until = (*until).max(earliest * 1_000) + bytes * 1_000_000 / self.bytes_per_second;
+        let start = (*until).max(earliest * 1_000);
+        let work = bytes * 1_000_000 / self.bytes_per_second;
+        let slow_time = (self.slow_until * 1_000).saturating_sub(start);
+        let slow_work = work.min(slow_time / SLOWDOWN);
+
+        *until = start + SLOWDOWN * slow_work + (work - slow_work);
         (*until / 1_000).next_multiple_of(self.period)
     }
 }
+
+const SLOWDOWN: u64 = 4;
