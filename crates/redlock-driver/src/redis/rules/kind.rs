@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use super::pipeline::Entry;
-use super::requests::admission::RequestIds;
+use super::requests::acceptance::RequestIds;
 use super::sentinel::SentinelState;
 use super::shard::ShardState;
 

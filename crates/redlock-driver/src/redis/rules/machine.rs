@@ -31,7 +31,7 @@ use super::pipeline::{
     Batch, BatchId, BatchReplies, CallResult, Delivery, EndedTry, Entry, Mode, Pipeline,
     PipelineOptions,
 };
-use super::requests::admission::{self, RequestIds, UNMANAGED_TIMEOUT, must_hold_back};
+use super::requests::acceptance::{self, RequestIds, UNMANAGED_TIMEOUT, must_hold_back};
 use super::requests::repeated_releases::{AfterTry, LastTry, PendingReleases};
 use super::requests::waiting::{WaitingCursor, WaitingRequests};
 use super::sentinel::SentinelState;
@@ -288,7 +288,7 @@ impl<S> NodeMachine<S> {
         let id = self.ids.take_next();
         let mut entry = Entry::new(id, request, sink);
 
-        match self.admit(now, &mut entry, options) {
+        match self.accept(now, &mut entry, options) {
             Ok(()) if self.is_behind_for(now, &entry) => self.waiting.hold_back(entry),
             Ok(()) => self.waiting.push(entry),
             Err(cause) => self.finish(now, entry.end_try(Err(Fault::NotExecuted(cause)))),
@@ -298,7 +298,7 @@ impl<S> NodeMachine<S> {
 
     /// Starts the timeout of a request, and prepares a connection for it. Fails if it may not wait.
     #[inline]
-    fn admit(
+    fn accept(
         &mut self,
         now: Instant,
         entry: &mut Entry<S>,
@@ -329,7 +329,7 @@ impl<S> NodeMachine<S> {
             // This starts no timeout. It applies if the request is a release, and is repeated.
             entry.reply_timeout = UNMANAGED_TIMEOUT;
         } else {
-            let timeout = admission::start_timeout(now, entry, options)?;
+            let timeout = acceptance::start_timeout(now, entry, options)?;
             self.health.expect_reply(timeout, self.unanswered());
             self.dialer.raise_timeout(options.reply_timeout);
             self.out.wake_at(entry.request.deadline);
@@ -342,7 +342,7 @@ impl<S> NodeMachine<S> {
             }
         }
 
-        let max_unanswered = admission::max_unanswered(&entry.request, &self.releases);
+        let max_unanswered = acceptance::max_unanswered(&entry.request, &self.releases);
         match &self.phase {
             Phase::Down(cause) => Err(cause.clone()),
             Phase::Closed => Err(Cause::new(CauseKind::Closed)),
@@ -496,7 +496,7 @@ impl<S> NodeMachine<S> {
             return connection.write(now, &mut VecDeque::new());
         }
 
-        // This is decided right before the write, because a request may have been admitted while
+        // This is decided right before the write, because a request may have been accepted while
         // another server was connected.
         self.refuse_on_fallback(now);
         self.refuse_after_restart(now);

@@ -11,7 +11,7 @@
 //! | module | what it decides |
 //! | --- | --- |
 //! | [`connections`] | when a connection is opened, tested, trusted, replaced and closed |
-//! | [`requests`] | which requests are admitted, wait, or are sent again |
+//! | [`requests`] | which requests are accepted, wait, or are sent again |
 //! | [`pipeline`] | what is written on one connection, and which reply belongs to which request |
 //! | [`health`] | whether users see the node as down |
 //! | [`kind`] | which of the next two parts a node has |
@@ -37,7 +37,7 @@ pub(super) use self::connections::set::MAX_RETIRED;
 pub(super) use self::kind::NodeKind;
 pub(super) use self::machine::NodeMachine;
 pub(super) use self::outbox::{LeaveReason, Output};
-pub(super) use self::requests::admission::UNMANAGED_TIMEOUT;
+pub(super) use self::requests::acceptance::UNMANAGED_TIMEOUT;
 pub(super) use self::requests::redirects::{MAX_REDIRECTS, TICK_INTERVAL};
 pub(super) use self::shard::{PrimaryStatus, RerouteScope, Rerouted, ShardHealth};
 

@@ -13,7 +13,7 @@ use redlock_core::{Cause, Instant, Reply, ServerError};
 
 use super::outbox::{Outbox, Output};
 use super::pipeline::{EndedTry, Entry};
-use super::requests::admission::RequestIds;
+use super::requests::acceptance::RequestIds;
 use super::requests::recent_releases::RecentRelease;
 use super::requests::redirects::{Reroute, reroute};
 use crate::redis::cluster::Redirect;

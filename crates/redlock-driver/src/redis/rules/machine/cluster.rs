@@ -98,7 +98,7 @@ impl<S> NodeMachine<S> {
             reply_timeout: entry.reply_timeout,
             ..SendOptions::default()
         };
-        match self.admit(now, &mut entry, options) {
+        match self.accept(now, &mut entry, options) {
             Ok(()) => self.waiting.insert(entry),
             Err(cause) => self.finish(now, entry.end_try(Err(Fault::NotExecuted(cause)))),
         }

@@ -101,7 +101,7 @@ mod tests {
     use crate::redis::testing::{delete, extend, set};
 
     #[test]
-    fn only_a_release_is_admitted_at_its_deadline() {
+    fn only_a_release_is_accepted_at_its_deadline() {
         let start = |request| start_timeout(at(10), &mut entry(1, request), SendOptions::default());
 
         assert_eq!(start(set(1, 11)), Ok(at(11)));
