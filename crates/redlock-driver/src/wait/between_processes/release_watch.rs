@@ -26,8 +26,8 @@ pub(super) struct ReleaseWatch {
     /// `None` without `wake_on_release`. No watch is available then.
     trigger: Option<Trigger>,
     watches: BTreeMap<NodeId, NodeWatch>,
-    /// The key at the node of the line while the caller was behind others.
-    remembered: Option<KeyState>,
+    /// The node of the line, and its key while the caller was behind others.
+    remembered: Option<(NodeId, KeyState)>,
     /// The holder before the last backoff.
     earlier_holder: Option<KeyState>,
 }
@@ -136,14 +136,14 @@ impl ReleaseWatch {
     /// Reads the key at the node of the line once, if there are other nodes, and then ends all
     /// watches. [`poll_line`](Self::poll_line) compares the key with that read.
     pub(super) fn remember(&mut self, node: NodeId, cx: &mut Context<'_>) {
-        let needs_read = self.nodes.len() > 1 && self.remembered.is_none();
+        let needs_read = self.nodes.len() > 1 && self.remembered_at(node).is_none();
         if needs_read {
             // The caller is behind others, so a release does not concern it.
             let _ = self.poll_node(node, cx);
-            self.remembered = self.watch_at(node).last_read();
-            if self.remembered.is_none() {
+            let Some(key) = self.watch_at(node).last_read() else {
                 return;
-            }
+            };
+            self.remembered = Some((node, key));
         }
 
         self.watches.clear();
@@ -161,7 +161,7 @@ impl ReleaseWatch {
         // The line has moved, so the lease should have a new holder. If this node still has the
         // value from before, that key is stale, and the holder has its majority at other nodes. Its
         // release would change nothing here, so waiting for this node is useless.
-        let remembered = self.remembered;
+        let remembered = self.remembered_at(node);
         let watch = self.watch_at(node);
         let has_stale_key = watch.is_taken() && watch.last_read() == remembered;
         if has_stale_key || !watch.is_available() {
@@ -176,6 +176,12 @@ impl ReleaseWatch {
             return self.poll_node(second, cx);
         }
         Poll::Pending
+    }
+
+    /// Returns the key that is remembered of this node. After a fault, another node keeps the line.
+    fn remembered_at(&self, node: NodeId) -> Option<KeyState> {
+        let (read_at, key) = self.remembered?;
+        (read_at == node).then_some(key)
     }
 
     /// Returns the next node in the list, or the first after the last. `None` if there is no other.
