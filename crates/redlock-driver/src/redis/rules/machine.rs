@@ -346,6 +346,7 @@ impl<S> NodeMachine<S> {
         match &self.phase {
             Phase::Down(cause) => Err(cause.clone()),
             Phase::Closed => Err(Cause::new(CauseKind::Closed)),
+            _ if self.is_needless_in_silence(&entry.request) => Err(Problem::NoReply.cause()),
             _ if self.unanswered() >= max_unanswered => Err(Cause::new(CauseKind::Overloaded)),
             _ => Ok(()),
         }
@@ -358,6 +359,13 @@ impl<S> NodeMachine<S> {
         self.kind.is_managed() && self.releases.follows_unsent_acquire(request)
     }
 
+    /// Returns whether this release has no key to delete at a server that stays silent. The other
+    /// nodes go on granting leases, whose releases would fill each new connection.
+    #[inline]
+    fn is_needless_in_silence(&self, request: &Request) -> bool {
+        self.silence.is_repeated() && self.releases.follows_unsent_acquire(request)
+    }
+
     /// Returns for how long the oldest command on the current connection has had no reply.
     #[inline]
     fn backlog(&self, now: Instant) -> Option<Duration> {
@@ -365,16 +373,21 @@ impl<S> NodeMachine<S> {
         if !self.kind.is_managed() {
             return None;
         }
-        let mut written_at = self.connections.current()?.oldest_written_at()?;
+        let written_at = self.connections.current()?.oldest_written_at()?;
+        let unanswered_for = now.saturating_since(written_at);
+        if !self.silence.shows_backlog(unanswered_for) {
+            return Some(unanswered_for);
+        }
+
+        // A silent shard may have a successor, to which only an unwritten acquire can go.
+        if matches!(self.kind, NodeKind::Shard(_)) {
+            return Some(Duration::MAX);
+        }
 
         // Until this connection replies, the server may still have the commands of the last one.
-        if self.silence.shows_backlog(now.saturating_since(written_at))
-            && let Some(last) = self.connections.retired().last()
-            && let Some(earlier) = last.oldest_written_at()
-        {
-            written_at = earlier;
-        }
-        Some(now.saturating_since(written_at))
+        let last = self.connections.retired().last();
+        let earlier = last.and_then(Pipeline::oldest_written_at);
+        Some(now.saturating_since(earlier.unwrap_or(written_at)))
     }
 
     /// Returns whether the server is so far behind that this request is held back.

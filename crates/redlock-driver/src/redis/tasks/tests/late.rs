@@ -132,6 +132,24 @@ async fn silent_server_gets_two_copies_of_a_release_and_the_third_after_a_reply(
 }
 
 #[tokio::test(start_paused = true)]
+async fn silent_node_gets_few_releases_of_leases_that_others_have_granted() {
+    let (server, node) = rig([]);
+    prove(&server, &node, 0).await;
+
+    let mut sent = Vec::new();
+    for token in 1..=200 {
+        let deadline = 50 * u64::from(token) + 450;
+        sent.push(send(&node, &set(token, deadline)).await);
+        sent.push(send(&node, &delete(token, deadline)).await);
+        after(50).await;
+    }
+
+    assert!(server.dialled() >= 6, "{}", server.dialled());
+    let calls = server.calls(server.dialled() - 2);
+    assert!(calls.len() <= 8, "{calls:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn late_task_writes_a_renewal_and_blames_no_server() {
     let (server, node) = rig([]);
     prove(&server, &node, 0).await;
