@@ -48,7 +48,9 @@ impl State {
 
         let has_fault = |server: usize| self.faulty_until[client][server] > begun;
         if has_fault(0) && SENTINELS.into_iter().any(has_fault) {
-            bound + 3_000 + bound
+            // Each silent connection to the primary is such a failure.
+            let failing_for = self.faulty_until[client][0] - begun;
+            bound + failing_for.max(3_000) + bound
         } else {
             bound
         }

@@ -169,6 +169,7 @@ impl Worker {
             self.call("claim", timeout, self.queue.try_claim()).await;
         };
         join_all((0..100).map(claim)).await;
+        world.state().backlog.server_rate = None;
     }
 
     async fn add_in(&self, delay: Millis) {

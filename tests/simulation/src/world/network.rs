@@ -292,6 +292,20 @@ impl State {
         }
     }
 
+    /// Returns how much later the client of a broken link may dial, because it still waits on a silent one.
+    fn pause_beside_silent_link(&self, link: usize) -> Millis {
+        let Link { client, server, .. } = self.links[link];
+        let mut earlier = self.links[..link]
+            .iter()
+            .filter(|it| it.client == client && it.server == server);
+
+        if earlier.any(|it| it.is_silent && !it.is_cut && !it.closed_by_client) {
+            1_000
+        } else {
+            0
+        }
+    }
+
     /// Tells the client that the connection is broken, behind the replies that are on their way.
     fn reset(&mut self, link: usize) {
         self.links[link].is_silent = true;
@@ -299,7 +313,7 @@ impl State {
             && !self.links[link].closed_by_client
         {
             let at = self.next_reply_at(link);
-            self.disturb_link(link, at);
+            self.disturb_link(link, at + self.pause_beside_silent_link(link));
             self.schedule(at, Event::Reset(link));
         }
     }
