@@ -135,6 +135,7 @@ async fn silent_server_gets_two_copies_of_a_release_and_the_third_after_a_reply(
 async fn silent_node_gets_few_releases_of_leases_that_others_have_granted() {
     let (server, node) = rig([]);
     prove(&server, &node, 0).await;
+    server.test_idle();
 
     let mut sent = Vec::new();
     for token in 1..=200 {
