@@ -61,12 +61,7 @@ impl State {
         let link = &mut self.links[number];
         let is_sentinel = self.servers[link.server].sentinel.is_some();
         // The client counts from the end of its handshake.
-        let ready_at = match self.backlog.last_handshake.get(&(link.client, link.server)) {
-            Some(&(at, done_at)) if at <= link.opened_at + self.scenario.timeout => {
-                done_at.max(link.opened_at)
-            }
-            _ => link.opened_at,
-        };
+        let ready_at = link.opened_at.max(link.handshake_done_at);
         if self.now < ready_at + self.scenario.timeout + LIFETIME
             || !link.kind.has_timeout()
             || is_sentinel

@@ -220,7 +220,9 @@ impl Simulated {
         pause(2 * self.plan().distances[server]).await;
         let socket = Socket::open(&self.world, self.client, server, kind)?;
         route.reach(ConnectStep::Tls);
-        self.world.shake_hands(self.client, server).await;
+        self.world
+            .shake_hands(self.client, server, socket.link())
+            .await;
         route.reach(ConnectStep::Login);
         Ok(socket)
     }

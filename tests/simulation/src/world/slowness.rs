@@ -138,13 +138,14 @@ impl World {
     }
 
     /// Takes as long as a TLS handshake. The server does its part also if the client has given up by then.
-    pub(super) async fn shake_hands(&self, client: usize, server: usize) {
+    pub(super) async fn shake_hands(&self, client: usize, server: usize, link: usize) {
         let Some(cost) = self.scenario.slowness.handshake else {
             return;
         };
         let distance = self.scenario.clients[client].distances[server];
         pause(distance).await;
         let done_at = self.state().queue_handshake(client, server, cost);
+        self.state().links[link].handshake_done_at = done_at;
         pause(done_at - self.now() + distance).await;
     }
 }

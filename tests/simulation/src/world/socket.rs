@@ -21,6 +21,10 @@ struct Open {
 }
 
 impl Socket {
+    pub(super) fn link(&self) -> usize {
+        self.0.link
+    }
+
     pub(super) fn open(
         world: &World,
         client: usize,
