@@ -12,7 +12,7 @@ pub(super) struct Plan {
     pub(super) managers: u64,
     pub(super) nodes: usize,
     pub(super) distance: Millis,
-    /// With `Multiplexed`, a connection costs as much as a TLS handshake.
+    /// With `Multiplexed`, connections have TLS.
     pub(super) connection: ConnectionKind,
     /// Servers run once in this time.
     pub(super) period: Millis,
@@ -158,6 +158,12 @@ impl Plan {
         for client in &mut scenario.clients {
             client.connection = self.connection;
         }
+
+        // The cost of the handshake is part of that of the connection.
+        if self.connection == ConnectionKind::Multiplexed {
+            scenario.slowness.look_up = Some(0);
+            scenario.slowness.handshake = Some(0);
+        }
         scenario
     }
 
@@ -180,11 +186,7 @@ impl Plan {
 
     /// Returns how long after the end of the event the ordinary rate must be back.
     pub(super) const fn recovery_seconds(&self) -> u64 {
-        match self.connection {
-            _ if !self.is_undersized() => 10,
-            ConnectionKind::Stream | ConnectionKind::Own => 20,
-            ConnectionKind::Multiplexed => 40,
-        }
+        if self.is_undersized() { 20 } else { 10 }
     }
 
     /// Returns which share of the capacity must be served during the event.

@@ -25,7 +25,7 @@ pub(super) async fn play(plan: Plan, world: World, choices: Choices) {
     let mut seconds = service.offer(plan.event_rate(), plan.seconds).await;
 
     // In a long run, this outlasts the leases that were not renewed since the event.
-    let tail = size(0, 31).max(plan.recovery_seconds() + 5);
+    let tail = size(plan.recovery_seconds() + 5, 31);
     seconds.extend(service.offer(plan.ordinary_rate(), tail).await);
 
     count_commands(&world.state(), begun_at, &mut seconds);

@@ -45,8 +45,9 @@ impl Capacity {
         self.busy_until.values().max().map_or(0, |at| at / 1_000)
     }
 
-    pub(super) fn charge_connection(&mut self, server: usize, earliest: Millis) {
-        self.charge(server, earliest, self.connection_cost);
+    /// Adds a new connection to the work of a server, and returns when it is accepted.
+    pub(super) fn charge_connection(&mut self, server: usize, earliest: Millis) -> Millis {
+        self.charge(server, earliest, self.connection_cost)
     }
 
     /// Adds a command to the work of a server, and returns when it is executed.

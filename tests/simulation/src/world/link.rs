@@ -29,6 +29,8 @@ pub(crate) struct Link {
     pub(crate) longest_late_reply: Millis,
     pub(super) kind: LinkKind,
     pub(super) opened_at: Millis,
+    /// When the server has paid for this connection.
+    pub(super) accepted_at: Millis,
     /// Zero unless handshakes take time.
     pub(super) handshake_done_at: Millis,
     /// When it first carried a command after its lifetime.

@@ -37,9 +37,10 @@ impl State {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
 
+        let mut accepted_at = self.now;
         if let Some(capacity) = &mut self.backlog.capacity {
             let earliest = self.now.max(self.servers[server].frozen_until);
-            capacity.charge_connection(server, earliest);
+            accepted_at = capacity.charge_connection(server, earliest);
         }
 
         let link = self.links.len();
@@ -49,6 +50,7 @@ impl State {
             server,
             kind,
             opened_at: self.now,
+            accepted_at,
             ..Link::default()
         });
         self.note_link(link, format_args!("connected"));

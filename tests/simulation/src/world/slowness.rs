@@ -144,7 +144,8 @@ impl World {
         };
         let distance = self.scenario.clients[client].distances[server];
         pause(distance).await;
-        let done_at = self.state().queue_handshake(client, server, cost);
+        let accepted_at = self.state().links[link].accepted_at;
+        let done_at = accepted_at.max(self.state().queue_handshake(client, server, cost));
         self.state().links[link].handshake_done_at = done_at;
         pause(done_at - self.now() + distance).await;
     }
