@@ -178,7 +178,13 @@ impl WindowSize {
             let is_idle = mean.took.saturating_sub(self.round_trip) <= mean.timeout / 32;
             let factor = if is_idle { 1.5 } else { 1.0625 };
             let used = self.size.min(mean.in_flight as f64 + 1.0);
-            self.size = self.size.max(used * factor).min(MAX_SIZE);
+
+            // The factor alone would keep a small window small for seconds, as after a failover.
+            // Near the target, one more attempt of each client would be too much for a fleet.
+            let has_headroom = mean.took <= self.round_trip / 2 + target / 2;
+            let least_step = if has_headroom { 1.0 } else { 0.0 };
+            let grown = (used * factor).max(mean.in_flight as f64 + least_step);
+            self.size = self.size.max(grown).min(MAX_SIZE);
         } else if mean.in_flight == 1 {
             // The backlog of other clients takes a few rounds to go. If the smallest window is no
             // cure by then, the server has become slow for each command.
@@ -250,3 +256,35 @@ const MAX_GROWTH: f64 = 3.0;
 
 /// After this many timeouts in which no attempt has waited or failed, an overload is over.
 const CALM_TIMEOUTS: u32 = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the size after a timeout and six rounds of replies, with a round trip of 90 ms.
+    fn size_after_replies_in(millis: u64) -> usize {
+        let sample = |in_flight, millis| Sample {
+            in_flight,
+            took: Duration::from_millis(millis),
+            timeout: Duration::from_millis(500),
+        };
+        let mut size = WindowSize::new();
+        size.on_reply(Instant::EPOCH, sample(1, 90), 1);
+        size.on_timeout(sample(20, 500), 20);
+        size.on_reply(Instant::EPOCH, sample(1, millis), 1);
+
+        for _ in 0..6 {
+            let in_flight = size.get();
+            for _ in 0..in_flight {
+                size.on_reply(Instant::EPOCH, sample(in_flight, millis), in_flight);
+            }
+        }
+        size.get()
+    }
+
+    #[test]
+    fn small_window_grows_by_one_in_each_round_unless_it_is_near_the_target() {
+        assert_eq!(size_after_replies_in(125), 8);
+        assert_eq!(size_after_replies_in(280), 2);
+    }
+}
