@@ -228,7 +228,10 @@ impl State {
         ));
         let message =
             format_args!("client {client} begins handshake {count} while node {server} is behind");
-        self.require("overrun", count <= MOST_HANDSHAKES, message);
+        // In a fleet, the worker of a queue replaces two connections.
+        let is_fleet = self.backlog.capacity.is_some();
+        let connections = if is_fleet { 2 } else { 1 };
+        self.require("overrun", count <= connections * MOST_HANDSHAKES, message);
         done_at
     }
 }
