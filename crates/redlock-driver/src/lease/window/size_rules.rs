@@ -100,8 +100,12 @@ impl WindowSize {
     pub(super) fn on_reply(&mut self, now: Instant, sample: Sample, in_flight: usize) {
         self.last_reply = Some(sample);
 
-        // An attempt that is alone shows a new round trip, unless the server has a backlog.
-        let is_alone = sample.in_flight == 1 && matches!(self.state, SizeState::Open);
+        // An attempt that is alone shows a new round trip, unless the server has a backlog. The
+        // first one of a peak has waited behind those of other clients. If each client took that
+        // for its round trip, they would have different targets, and crowd each other out.
+        let begins_peak = in_flight > FEW_ATTEMPTS;
+        let is_open = matches!(self.state, SizeState::Open);
+        let is_alone = sample.in_flight == 1 && is_open && !begins_peak;
         if is_alone || sample.took < self.round_trip {
             self.round_trip = sample.took;
         }
