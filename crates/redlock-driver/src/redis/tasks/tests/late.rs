@@ -148,6 +148,19 @@ async fn silent_node_gets_few_releases_of_leases_that_others_have_granted() {
     assert!(server.dialled() >= 6, "{}", server.dialled());
     let calls = server.calls(server.dialled() - 2);
     assert!(calls.len() <= 8, "{calls:?}");
+
+    // Once the server has replied to all that it gets, the node serves acquires.
+    let newest = server.dialled() - 1;
+    let mut answered = 0;
+    while answered < server.calls(newest).len() {
+        server.reply(newest, answered, Ok(Value::Int(0)));
+        answered += 1;
+        settle().await;
+    }
+
+    let acquire = send(&node, &set(201, 10_500)).await;
+    server.reply(newest, answered, Ok(Value::Okay));
+    assert_eq!(acquire.await.unwrap(), Ok(Reply::Ok));
 }
 
 #[tokio::test(start_paused = true)]
