@@ -100,12 +100,8 @@ impl WindowSize {
     pub(super) fn on_reply(&mut self, now: Instant, sample: Sample, in_flight: usize) {
         self.last_reply = Some(sample);
 
-        // An attempt that is alone shows a new round trip, unless the server has a backlog. The
-        // first one of a peak has waited behind those of other clients. If each client took that
-        // for its round trip, they would have different targets, and crowd each other out.
-        let begins_peak = in_flight > FEW_ATTEMPTS;
-        let is_open = matches!(self.state, SizeState::Open);
-        let is_alone = sample.in_flight == 1 && is_open && !begins_peak;
+        // An attempt that is alone shows a new round trip, unless the server has a backlog.
+        let is_alone = sample.in_flight == 1 && matches!(self.state, SizeState::Open);
         if is_alone || sample.took < self.round_trip {
             self.round_trip = sample.took;
         }
@@ -202,8 +198,16 @@ impl WindowSize {
         }
     }
 
-    /// Returns how long replies should take: halfway between the round trip and the timeout.
+    /// Returns how long replies should take: half of the timeout, or for a distant server halfway
+    /// between the round trip and the timeout.
     fn target(&self, timeout: Duration) -> Duration {
+        // A round trip from the start of a peak includes a wait behind other clients. If that gave
+        // them different targets, they would crowd each other out.
+        let is_near = self.round_trip <= timeout / 4;
+        if is_near {
+            return timeout / 2;
+        }
+
         self.round_trip / 2 + timeout / 2
     }
 }
@@ -265,13 +269,16 @@ const CALM_TIMEOUTS: u32 = 4;
 mod tests {
     use super::*;
 
-    /// Returns the size after a timeout and six rounds of replies, with a round trip of 90 ms.
-    fn size_after_replies_in(millis: u64) -> usize {
-        let sample = |in_flight, millis| Sample {
+    fn sample(in_flight: usize, millis: u64) -> Sample {
+        Sample {
             in_flight,
             took: Duration::from_millis(millis),
             timeout: Duration::from_millis(500),
-        };
+        }
+    }
+
+    /// Returns the size after a timeout and six rounds of replies, with a round trip of 90 ms.
+    fn size_after_replies_in(millis: u64) -> usize {
         let mut size = WindowSize::new();
         size.on_reply(Instant::EPOCH, sample(1, 90), 1);
         size.on_timeout(sample(20, 500), 20);
@@ -289,6 +296,17 @@ mod tests {
     #[test]
     fn small_window_grows_by_one_in_each_round_unless_it_is_near_the_target() {
         assert_eq!(size_after_replies_in(125), 8);
-        assert_eq!(size_after_replies_in(280), 2);
+        assert_eq!(size_after_replies_in(240), 2);
+    }
+
+    #[test]
+    fn small_burst_to_a_server_that_has_moved_away_leaves_room_for_a_large_one() {
+        let mut size = WindowSize::new();
+        size.on_reply(Instant::EPOCH, sample(1, 2), 1);
+
+        for sent in 1..=12 {
+            size.on_reply(Instant::EPOCH, sample(sent, 200), 13 - sent);
+        }
+        assert_eq!(size.get(), 1_024);
     }
 }
