@@ -434,7 +434,9 @@ impl<S> NodeMachine<S> {
                     self.connect(now);
                 }
             }
-            Phase::Up if self.needs_idle_test(now) => self.begin_idle_test(now, request),
+            Phase::Up if self.needs_idle_test(now) && !self.is_too_late_for_test(now, request) => {
+                self.begin_idle_test(now, request);
+            }
             Phase::Up => self.mark_used(now),
             Phase::Idle | Phase::Down(_) if self.dialer.is_idle() => self.connect(now),
             // A dial, a test or a failover is under way already, or the node is closed.
@@ -1185,6 +1187,13 @@ impl<S> NodeMachine<S> {
         self.age.needs_idle_test(now)
             && self.waiting.is_empty()
             && self.connections.current().is_some_and(|it| it.len() == 0)
+    }
+
+    /// Returns whether the server is so late that no other connection would be opened before the
+    /// deadline of this request. A probe would then only double its wait.
+    fn is_too_late_for_test(&self, now: Instant, request: &Request) -> bool {
+        let time_left = request.deadline.saturating_since(now);
+        !time_left.is_zero() && self.silence.at(now) >= time_left
     }
 
     /// Begins the test of the current connection, and plans a dial in case it does not reply.

@@ -164,6 +164,24 @@ async fn silent_node_gets_few_releases_of_leases_that_others_have_granted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn renewal_to_a_late_server_waits_for_no_probe() {
+    let (server, node) = rig([]);
+    prove(&server, &node, 0).await;
+    server.test_idle();
+    let _late = send(&node, &set(1, 500)).await;
+    after(330).await;
+    server.reply(0, 1, Ok(Value::Okay));
+    settle().await;
+    after(2_000).await;
+
+    let renewal = send(&node, &extend(1, 2_830)).await;
+    after(330).await;
+    server.reply(0, 2, Ok(Value::Int(1)));
+    assert_eq!(renewal.await.unwrap(), Ok(Reply::Int(1)));
+    assert_eq!(server.dialled(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn late_task_writes_a_renewal_and_blames_no_server() {
     let (server, node) = rig([]);
     prove(&server, &node, 0).await;
