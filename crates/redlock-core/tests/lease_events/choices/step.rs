@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use redlock_core::{
-    Command, CommandId, Fault, Instant, LeaseMachine, MemoryScript, NodeId, Patience, Reply, Ttl,
+    Command, CommandId, Event, Fault, Instant, LeaseMachine, MemoryScript, NodeId, Patience, Reply,
+    Ttl,
 };
 
 use super::bytes::Bytes;
@@ -153,7 +154,13 @@ fn acquire(world: &mut World, client: usize, bytes: &mut Bytes<'_>, start: &Star
 
 fn hand_over(world: &mut World, client: usize) {
     let giver = &mut world.clients[client];
+    // `hand_over` requires an extension first. Without one it would take the votes that the acquire
+    // did not wait for as those of an extension. A single node has no such vote.
+    let is_unprepared = matches!(giver.events.last(), Some((Event::Acquired { .. }, _)))
+        && giver.machine().spec().nodes().len() > 1;
+
     if giver.is_transferable()
+        && !is_unprepared
         && let Some(ticket) = giver.hand_over(world.now)
     {
         world.ticket = Some(ticket);
