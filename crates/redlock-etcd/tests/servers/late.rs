@@ -74,12 +74,14 @@ impl Holder {
 }
 
 #[tokio::test]
-async fn lease_is_renewed_although_each_reply_takes_2_s() {
+async fn lease_is_renewed_although_each_reply_takes_over_2_s() {
     let holder = Holder::start().await;
     let connections = holder.relay.connections();
     let logins = holder.servers.logins();
 
-    holder.relay.delay_replies(2 * SECOND);
+    // A token is replaced after 2 s of silence. Replies that take just as long race with that
+    // timer, and then cause up to one login in 30 s.
+    holder.relay.delay_replies(Duration::from_millis(2_500));
     holder.hold().await;
 
     let connections = holder.relay.connections() - connections;

@@ -172,7 +172,7 @@ const ETCD: Selection = tests(
         "log_in_once_each",
         "lead_to_no_second_holder",
         "overlapping_sets_have_one_holder",
-        "each_reply_takes_2_s",
+        "each_reply_takes_over_2_s",
         "yields_every_2_s",
         "fleet_recovers_from_a_stall",
     ],
