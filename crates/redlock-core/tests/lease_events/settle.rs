@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock_core::{Instant, LeaseState, Patience};
+use redlock_core::{Instant, LeaseState, Patience, TimerKind};
 
 use super::choices::setup::ms;
 use super::choices::step;
@@ -20,7 +20,7 @@ pub(crate) fn settle(mut world: World) {
     come_to_rest(world);
 }
 
-/// Releases or abandons each lease. If no message was lost, the replies alone must settle all machines.
+/// Releases or abandons each lease. If no message was lost, all machines must settle without more time.
 fn release_at_once(mut world: World) {
     for client in &mut world.clients {
         match client.machine().state() {
@@ -30,6 +30,7 @@ fn release_at_once(mut world: World) {
     }
     if world.nodes.is_some() && !world.lossy {
         deliver_all(&mut world);
+        world.clients.iter_mut().for_each(end_overdue_round);
         assert!(
             world
                 .clients
@@ -40,6 +41,15 @@ fn release_at_once(mut world: World) {
     }
     end_requests(&mut world);
     come_to_rest(world);
+}
+
+/// Handles the timeout of a round that is past its deadline, because a late reply does not end it.
+fn end_overdue_round(client: &mut Client) {
+    if let Some((at, TimerKind::OperationTimeout)) = client.machine().next_timeout()
+        && at <= client.now()
+    {
+        client.timeout(client.now());
+    }
 }
 
 fn come_to_rest(mut world: World) {
