@@ -211,17 +211,21 @@ fn each_item_is_with_one_worker_at_a_time_and_is_completed_once() {
         thread::sleep(Duration::from_millis(1));
         held.lock().unwrap().remove(id);
     };
-    let done = |id: &str| assert!(completed.lock().unwrap().insert(id.to_owned()));
+    let since_completion = Mutex::new(Stopwatch::start());
+    let done = |id: &str| {
+        assert!(completed.lock().unwrap().insert(id.to_owned()));
+        *since_completion.lock().unwrap() = Stopwatch::start();
+    };
     let work = |number: u64| {
         let (mut old, new) = (
             (number < 2).then(|| shared.old_worker()),
             shared.new_worker(),
         );
-        let (mut random, mut ids, watch) = (Random::new(number), 0..each, Stopwatch::start());
+        let (mut random, mut ids) = (Random::new(number), 0..each);
         let mut claims = 0;
         while completed.lock().unwrap().len() < 4 * each {
             assert!(
-                watch.elapsed() < 5 * HANG_LIMIT,
+                since_completion.lock().unwrap().elapsed() < HANG_LIMIT,
                 "an item is lost: {:?}",
                 new.counts()
             );
