@@ -66,11 +66,12 @@ fn ctrl_c_at_a_terminal() {
     for_each_wrapper("worker", |cell| {
         let mut terminal = Pty::start(&cell.job.command(&[], &cell.script));
         let standby = cell.start_standby();
-        if cell.job.host == Host::NoSubreaper
-            && (cell.script.contains("setsid") || cell.script.contains("su "))
-        {
-            // The key makes an orphan in another session, which only an earlier reading of the
-            // processes leads to.
+        let is_in_other_group = ["setsid", "su ", "sudo", "timeout"]
+            .iter()
+            .any(|name| cell.script.contains(name));
+        if is_in_other_group {
+            // The guardian must have seen the worker. Without a subreaper nothing else leads to an
+            // orphan, and a key that comes during a reading is passed on by that reading.
             thread::sleep(ms(1_500));
         }
         terminal.type_in("\x03");
