@@ -42,9 +42,10 @@ pub(super) const PARTS: &[Part] = &[
     part("crates/redlock-claims/src/lib.rs", ""),
     part(
         "tests/simulation/src/lib.rs",
-        "!cluster::frozen_shard !cluster::steady !overload:: !queue::deployments !sentinel::probes \
-         !several::waiters !slow::close::close_deletes_more !slow::slow_incidents !steady:: \
-         !waiting::bystander !waiting::line::old_key_costs !waiting::names::no_manager",
+        "!cluster::frozen_shard !cluster::steady !fleet:: !overload:: !queue::deployments \
+         !sentinel::probes !several::waiters !slow::close::close_deletes_more \
+         !slow::slow_incidents !steady:: !waiting::bystander !waiting::line::old_key_costs \
+         !waiting::names::no_manager",
     ),
     part("crates/redlock-core/tests/contracts.rs", ""),
     part("crates/redlock-core/tests/transcripts.rs", ""),
