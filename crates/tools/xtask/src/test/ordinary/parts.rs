@@ -43,7 +43,7 @@ pub(super) const PARTS: &[Part] = &[
     part(
         "tests/simulation/src/lib.rs",
         "!cluster::frozen_shard !cluster::steady !fleet:: !overload:: !queue::deployments \
-         !sentinel::probes !several::waiters !slow::close::close_deletes_more \
+         !sentinel::history !sentinel::probes !several::waiters !slow::close::close_deletes_more \
          !slow::slow_incidents !steady:: !waiting::bystander !waiting::line::old_key_costs \
          !waiting::names::no_manager",
     ),
