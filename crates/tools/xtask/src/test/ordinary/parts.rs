@@ -15,7 +15,8 @@ pub(super) struct Part {
 }
 
 /// The parts that take longest come first, so that none of them runs alone at the end. They leave
-/// out slow tests of cost and fairness, and the self-tests of the conformance checks.
+/// out slow simulations, slow tests of cost and fairness, and the self-tests of the conformance
+/// checks.
 pub(super) const PARTS: &[Part] = &[
     part("crates/redlock-tokio/tests/real_servers.rs", ""),
     part(
