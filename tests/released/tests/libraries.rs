@@ -34,6 +34,10 @@ mod released_queue {
     mod dead_letters;
     #[path = "3485c63/crates/redlock-claims/tests/queue/transient.rs"]
     mod transient;
+    #[path = "3ae9ebc/crates/redlock-claims/tests/queue/blocking.rs"]
+    mod postponed;
+    #[path = "3ae9ebc/crates/redlock-claims/tests/queue/memory/crashes.rs"]
+    mod suspect_counts;
 }
 
 #[rustfmt::skip]
