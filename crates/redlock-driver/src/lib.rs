@@ -18,6 +18,30 @@
 //! [`Connect`], [`Connection`] and [`Address`] name types of version 1 of the `redis` crate, and keep that version. A
 //! program with another version of that crate gives its nodes as URLs.
 //!
+//! # Log targets
+//!
+//! To filter by subject, use these targets, as in `RUST_LOG=warn,redlock_driver::drive=debug`.
+//! They are fixed names, and not the paths of modules.
+//!
+//! | target, after `redlock_driver::` | subject |
+//! | --- | --- |
+//! | `drive::trace` | leases and claims: attempts, renewals, losses and releases |
+//! | `drive::hand_over` | a lease is handed over |
+//! | `drive::overload` | calls are refused because of overload |
+//! | `drive::refusals` | a node refuses leases, or grants them again |
+//! | `drive::waiting` | a caller waits for a key that never expires |
+//! | `contention::line` | the waiting line is unavailable |
+//! | `transport::health` | a node is down, or back |
+//! | `redis::managed::task` | connections and failovers |
+//! | `redis::connect::dial::resolver` | DNS gives no answer, or a name has moved |
+//! | `redis::connect::credentials`, `redis::connect::tls::provider` | new credentials or certificates are unusable |
+//! | `redis::connect::sentinel::group` | sentinels or replicas cannot be asked |
+//! | `redis::connect::sentinel::follower`, `redis::cluster::monitor` | a query to a sentinel or a Cluster has failed |
+//! | `redis::connect::cluster::members` | a Cluster's address leads to other servers |
+//! | `redis::tracking::connection`, `redis::tracking::dial` | notifications of releases |
+//!
+//! For etcd, `redlock_etcd::provider` reports unusable passwords and certificates.
+//!
 //! # Features
 //!
 //! - `aio`: nodes behind connections of the `redis` crate's `aio` module, which compiles only together with one of its runtime
