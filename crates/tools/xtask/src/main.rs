@@ -29,7 +29,7 @@ Tasks:
   api --write     writes the listing of the public API again, which `check` compares with the sources
   bench [ROUNDS] [--only SUBSTRING] [--long]
                   measures what leases cost, as ratios to the bare commands or to a round trip in the same run,
-                  beside other libraries. docs/internals/benchmarks.md lists the groups.
+                  beside other libraries. docs/internals/benchmarks.md has the method.
                   --only takes a part of the name of a group or a workload.
                   Takes many minutes, and means something only on a machine that does nothing else
   bench --instructions [--check]
