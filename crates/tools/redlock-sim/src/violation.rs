@@ -6,7 +6,7 @@ use crate::mode::Mode;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Violation {
-    /// The name of the invariant. `docs/internals/simulator.md` explains each.
+    /// The name of the invariant. The module `invariant` has the checks.
     pub invariant: &'static str,
     /// The observed state that violates it.
     pub what: String,

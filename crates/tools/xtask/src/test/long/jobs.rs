@@ -413,18 +413,12 @@ mod tests {
     }
 
     #[test]
-    fn workflow_and_documentation_have_each_job() {
-        let (workflow, page) = (
-            read(".github/workflows/ci.yml"),
-            read("docs/internals/testing.md"),
-        );
+    fn workflow_has_each_job() {
+        let workflow = read(".github/workflows/ci.yml");
         let matrix = workflow.split_once(" job:\n").unwrap().1.lines();
         let listed: Vec<_> = matrix
             .map_while(|line| line.trim().strip_prefix("- "))
             .collect();
         assert_eq!(listed, JOBS.iter().map(|job| job.name).collect::<Vec<_>>());
-        for name in listed {
-            assert!(page.contains(&format!("| `{name}` |")), "{name}");
-        }
     }
 }
