@@ -8,7 +8,7 @@ use redlock_core::{
     Event, Fault, Instant, LeaseSpec, MachineStats, NodeId, NotAcquiredReason, ReleaseOutcome,
     Reply, printable,
 };
-use tracing::dispatcher::{self, DefaultGuard};
+use tracing::dispatcher::{self, DefaultGuard, Dispatch};
 use tracing::level_filters::LevelFilter;
 use tracing::span::Entered;
 use tracing::{Span, debug, info, trace, warn};
@@ -53,9 +53,22 @@ impl LogScope {
     /// drop a reference in that way when a span is exited. On a thread with another subscriber,
     /// that panics or closes an unrelated span.
     fn use_own_subscriber(&self) -> Option<DefaultGuard> {
-        self.span
-            .with_subscriber(|(_, subscriber)| dispatcher::set_default(subscriber))
+        self.span.with_subscriber(|(_, subscriber)| {
+            // While any thread has a default of its own, `Span::current()` returns no span inside
+            // the layers of a global subscriber, on all threads.
+            if is_default(subscriber) {
+                None
+            } else {
+                Some(dispatcher::set_default(subscriber))
+            }
+        })?
     }
+}
+
+/// Returns whether this thread uses `subscriber` already.
+fn is_default(subscriber: &Dispatch) -> bool {
+    // `Dispatch` cannot be compared, and shows the address of its subscriber only in `Debug`.
+    dispatcher::get_default(|default| format!("{default:?}") == format!("{subscriber:?}"))
 }
 
 impl Drop for LogScope {
