@@ -105,6 +105,8 @@ fn is_closed_by_server(cause: &Cause) -> bool {
     let is_before_accept = matches!(cause.step(), Some(ConnectStep::LookUp | ConnectStep::Tcp));
     let was_never_accepted = match cause.problem() {
         Problem::Refused | Problem::UnknownHost | Problem::SlowResolver => true,
+        // The sentinels have replied, and no primary was dialled.
+        Problem::Failover => true,
         _ => cause.is_timeout() && is_before_accept,
     };
 
