@@ -5,7 +5,7 @@ pub(super) mod narrow_link;
 mod state;
 mod threads;
 
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -41,15 +41,25 @@ impl Relay {
     /// Starts a relay to `target`, which is `host:port`.
     #[track_caller]
     pub fn start(target: impl Into<String>) -> Self {
-        let (listener, port) = ports::listener();
-        let shared = Arc::new(Shared::new(target.into()));
+        Self::on(ports::listener().0, target.into())
+    }
+
+    /// Starts a relay that listens at `address`, for a test with a network namespace of its own.
+    #[track_caller]
+    pub fn start_at(address: &str, target: impl Into<String>) -> Self {
+        Self::on(TcpListener::bind(address).unwrap(), target.into())
+    }
+
+    fn on(listener: TcpListener, target: String) -> Self {
+        let address = listener.local_addr().unwrap();
+        let shared = Arc::new(Shared::new(target));
         let accepting = threads::spawn("relay-accept", {
             let shared = Arc::clone(&shared);
             move || accept(&listener, &shared)
         });
         Self {
-            port,
-            address: format!("127.0.0.1:{port}"),
+            port: address.port(),
+            address: address.to_string(),
             shared,
             accepting: Some(accepting),
         }
@@ -90,7 +100,14 @@ impl Relay {
     /// Connects new clients to another address, like a host name whose address changes. Open connections stay as they
     /// are.
     pub fn set_target(&self, target: impl Into<String>) {
-        self.shared.change(|state| state.target = target.into());
+        self.shared
+            .change(|state| state.targets = vec![target.into()]);
+    }
+
+    /// Adds an address. New clients are connected to each in turn, as by a load balancer.
+    pub fn add_target(&self, target: impl Into<String>) {
+        self.shared
+            .change(|state| state.targets.push(target.into()));
     }
 
     /// Replaces a port in the replies of a sentinel, so that its clients reach that server through another relay.
@@ -179,7 +196,7 @@ impl Drop for Relay {
             state.close_all();
         });
         // Only a new connection wakes the thread in `accept`. It fails if the listener is already closed.
-        let _ = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port));
+        let _ = TcpStream::connect(&self.address);
         if let Some(thread) = self.accepting.take() {
             // A panic of that thread has been printed. Another one here would abort the process.
             let _ = thread.join();

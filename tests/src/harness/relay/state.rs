@@ -22,8 +22,8 @@ pub(super) struct Shared {
 /// The switches and the connections.
 #[derive(Debug, Default)]
 pub(super) struct State {
-    /// The address for new connections.
-    pub(super) target: String,
+    /// The addresses for new connections, which take turns.
+    pub(super) targets: Vec<String>,
     pub(super) refuse: bool,
     pub(super) black_hole: bool,
     pub(super) stopping: bool,
@@ -66,7 +66,7 @@ pub(super) enum WriterStep {
 impl Shared {
     pub(super) fn new(target: String) -> Self {
         let state = Mutex::new(State {
-            target,
+            targets: vec![target],
             ..State::default()
         });
         Self {

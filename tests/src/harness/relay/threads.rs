@@ -37,8 +37,8 @@ pub(super) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> JoinHan
 
 /// Connects to the server. `None` if the connection was closed meanwhile.
 fn connect(shared: &Shared, id: usize, client: &TcpStream) -> io::Result<Option<TcpStream>> {
-    let target = shared.lock().target.clone();
-    let address = target
+    let targets = shared.lock().targets.clone();
+    let address = targets[id % targets.len()]
         .to_socket_addrs()?
         .next()
         .ok_or(ErrorKind::AddrNotAvailable)?;

@@ -20,6 +20,8 @@ pub enum DnsAnswer {
     After(Duration),
     /// It answers with 127.0.0.2, where no server listens.
     Moved,
+    /// It answers with this many addresses, from 127.0.0.1 on.
+    Several(u8),
     /// It says that it has failed (`SERVFAIL`).
     Failure,
     /// It says that the name does not exist (`NXDOMAIN`).
@@ -124,19 +126,21 @@ impl Dns {
             while let Ok((length, client)) = socket.recv_from(&mut bytes) {
                 let answer = *setting.lock().unwrap();
                 let (delay, code) = match answer {
-                    DnsAnswer::Moved => (Duration::ZERO, 0),
+                    DnsAnswer::Moved | DnsAnswer::Several(_) => (Duration::ZERO, 0),
                     DnsAnswer::After(delay) => (delay, 0),
                     DnsAnswer::Failure => (Duration::ZERO, 2),
                     DnsAnswer::NoSuchName => (Duration::ZERO, 3),
                     DnsAnswer::Silence => continue,
                 };
-                let host = if matches!(answer, DnsAnswer::Moved) {
-                    2
-                } else {
-                    1
+                let hosts = match answer {
+                    DnsAnswer::Moved => vec![2],
+                    DnsAnswer::Several(count) => (1..=count).collect(),
+                    _ => vec![1],
                 };
-                let (socket, response) =
-                    (Arc::clone(&socket), response(&bytes[..length], code, host));
+                let (socket, response) = (
+                    Arc::clone(&socket),
+                    response(&bytes[..length], code, &hosts),
+                );
                 // Without a thread, so that it works during a shortage of them.
                 if delay.is_zero() {
                     _ = socket.send_to(&response, client);
@@ -152,9 +156,10 @@ impl Dns {
     }
 }
 
-/// Returns the response to a query with one question (RFC 1035, 4.1). Only that for an IPv4 address has a record.
-fn response(query: &[u8], code: u8, host: u8) -> Vec<u8> {
-    let has_record = code == 0 && query.ends_with(&[0, 1, 0, 1]);
+/// Returns the response to a query with one question (RFC 1035, 4.1). Only that for an IPv4 address has records.
+fn response(query: &[u8], code: u8, hosts: &[u8]) -> Vec<u8> {
+    let has_records = code == 0 && query.ends_with(&[0, 1, 0, 1]);
+    let hosts = if has_records { hosts } else { &[] };
     let header = [
         query[0],
         query[1],
@@ -163,18 +168,15 @@ fn response(query: &[u8], code: u8, host: u8) -> Vec<u8> {
         0,
         1,
         0,
-        has_record.into(),
+        hosts.len().try_into().unwrap(),
         0,
         0,
         0,
         0,
     ];
-    let record: &[u8] = if has_record {
-        &[0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 127, 0, 0, host]
-    } else {
-        &[]
-    };
-    [&header, &query[12..], record].concat()
+    let record = |host: &u8| [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 127, 0, 0, *host];
+    let records: Vec<_> = hosts.iter().flat_map(record).collect();
+    [&header, &query[12..], &records].concat()
 }
 
 /// Set in the namespaces.
