@@ -1,8 +1,8 @@
 //! Tests with the rights that the documentation names.
 
-use redlock_tests::harness::{Capabilities, Server, may_own_servers};
+use redlock_tests::harness::{Capabilities, Server, may_own_servers, report_not_run};
 
-use crate::support::{Finished, find_and_end_a_stuck_job, ms, subcommand};
+use crate::support::{Finished, find_and_end_a_stuck_job, ms, run_script, subcommand};
 
 #[test]
 fn documented_rights_are_sufficient_and_missing_ones_are_named() {
@@ -45,6 +45,42 @@ fn documented_rights_are_sufficient_and_missing_ones_are_named() {
     call(&["status", "--resource", "lock:held"]).assert(0, "locked by aaaaaaaa…");
     let quiet = call(&["run", "--resource", "lock:held", "--", "true"]);
     assert_eq!((quiet.code, quiet.stderr.as_str()), (75, ""));
+}
+
+#[test]
+fn loss_names_the_permission_that_renewals_lack() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().start();
+    let capabilities = Capabilities::detect(&server);
+    if capabilities.can_extend_without_scripts() {
+        return report_not_run("this server renews with the permission that acquires need");
+    }
+
+    // Only a server with `DELEX` grants leases to a user without scripts, and cannot renew them.
+    let (rights, expected) = if capabilities.delex {
+        ("+@read +@write", "no permissions to run the 'eval' command")
+    } else {
+        ("+@all -pexpire", "ACL permissions")
+    };
+    let rights: Vec<_> = rights.split(' ').collect();
+    redis::cmd("ACL")
+        .arg(&["SETUSER", "locker", "on", ">PASSWORD", "~*"])
+        .arg(rights)
+        .exec(&mut server.connection())
+        .unwrap();
+
+    let urls = [format!("redis://locker@{}", server.address())];
+    let mut command = run_script(&urls, "r", &["--ttl", "3s", "--renew", "100ms"], "sleep 60");
+    let finished = Finished::of(command.env("REDLOCK_PASSWORD", "PASSWORD"));
+
+    finished.assert(76, "is lost");
+    let loss = finished
+        .stderr
+        .lines()
+        .find(|line| line.contains("is lost"));
+    assert!(loss.unwrap().contains(expected), "{finished:?}");
 }
 
 /// Newer servers have a command that compares and deletes. `cargo xtask check` runs this on Valkey too.

@@ -27,7 +27,13 @@ const TESTS: [(&str, &[&str]); 9] = [
     ("crates/redlock-claims/tests/queue/main.rs", &[]),
     (
         "crates/redlock-cli/tests/black_box/main.rs",
-        &["check::", "status::", "without_scripts", DOCUMENTED],
+        &[
+            "check::",
+            "status::",
+            "without_scripts",
+            "loss_names_the_permission",
+            DOCUMENTED,
+        ],
     ),
 ];
 
