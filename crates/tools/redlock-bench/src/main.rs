@@ -11,6 +11,7 @@ mod cluster;
 mod contention;
 mod core_program;
 mod cycles;
+mod everyday;
 mod failure;
 mod fencing;
 mod held;
@@ -68,6 +69,7 @@ fn run(options: &Options) -> Result<(), Failure> {
             Group::Sites => waiting::sites::run(options)?,
             Group::Several => several::run(options)?,
             Group::Slow => slow::run(options)?,
+            Group::Everyday => everyday::run(options)?,
             Group::Overload => overload::run(options)?,
             Group::Etcd => waiting::etcd::run(options)?,
             Group::Cluster => cluster::run(options)?,

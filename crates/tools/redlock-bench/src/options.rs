@@ -14,6 +14,7 @@ pub(crate) enum Group {
     Sites,
     Several,
     Slow,
+    Everyday,
     Overload,
     Etcd,
     Cluster,
@@ -24,7 +25,7 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    pub(crate) const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::Cycles,
         Self::Connections,
         Self::HolderChange,
@@ -34,6 +35,7 @@ impl Group {
         Self::Sites,
         Self::Several,
         Self::Slow,
+        Self::Everyday,
         Self::Overload,
         Self::Etcd,
         Self::Cluster,
@@ -54,6 +56,7 @@ impl Group {
             Self::Sites => "sites",
             Self::Several => "several",
             Self::Slow => "slow",
+            Self::Everyday => "everyday",
             Self::Overload => "overload",
             Self::Etcd => "etcd",
             Self::Cluster => "cluster",

@@ -3,8 +3,10 @@
 pub(crate) mod command_count;
 pub(crate) mod cpu_latency;
 pub(crate) mod cpu_time;
+pub(crate) mod delay;
 pub(crate) mod memory;
 pub(crate) mod monotonic;
+pub(crate) mod open_files;
 pub(crate) mod runtime;
 pub(crate) mod servers;
 pub(crate) mod statistics;

@@ -9,10 +9,10 @@ pub(crate) mod sites;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use self::relay::Zones;
 use crate::failure::Failure;
+use crate::measure::open_files;
 use crate::subject::Kind;
 use crate::workers::contention_worker::Worker;
 
@@ -36,9 +36,5 @@ async fn connect(kind: Kind, zones: &Zones, clients: usize) -> Result<Vec<Worker
 
 /// Raises the limit of open files to two connections from each client to each node. Call it before relays start.
 fn allow_connections(clients: usize, nodes: usize) -> Result<(), Failure> {
-    let needed = (2 * clients * (nodes + 1) + 256) as u64;
-    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    setrlimit(Resource::RLIMIT_NOFILE, soft.max(needed), hard).map_err(|_| {
-        format!("{clients} clients need {needed} open files, and the limit is {hard}").into()
-    })
+    open_files::allow(2 * clients * (nodes + 1) + 256)
 }

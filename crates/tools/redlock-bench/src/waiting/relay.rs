@@ -9,13 +9,11 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use redlock_tests::harness::Server;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpSocket, TcpStream};
-use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
 
 use crate::failure::Failure;
+use crate::measure::delay;
 use crate::measure::runtime::in_one_thread;
 use crate::measure::servers::urls;
 
@@ -103,35 +101,12 @@ async fn serve(mut client: TcpStream, target: SocketAddr, delay: Duration) -> io
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     let ((requests, to_client), (replies, to_server)) = (client.split(), server.split());
+    let arrival = |sent| Some(sent + delay);
     let (sent, received) = tokio::join!(
-        copy(requests, to_server, delay),
-        copy(replies, to_client, delay)
+        delay::copy(requests, to_server, arrival),
+        delay::copy(replies, to_client, arrival)
     );
     sent.and(received)
-}
-
-async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, delay: Duration) -> io::Result<()> {
-    let (sender, mut delayed) = mpsc::channel(64);
-    let read = async move {
-        let mut buffer = [0; 4096];
-        while let Ok(length @ 1..) = from.read(&mut buffer).await {
-            if sender
-                .send((Instant::now() + delay, buffer[..length].to_vec()))
-                .await
-                .is_err()
-            {
-                break;
-            }
-        }
-    };
-    let write = async move {
-        while let Some((due, bytes)) = delayed.recv().await {
-            sleep_until(due).await;
-            to.write_all(&bytes).await?;
-        }
-        to.shutdown().await
-    };
-    tokio::join!(read, write).1
 }
 
 /// The first argument of a child process.
