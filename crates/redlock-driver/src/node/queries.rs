@@ -12,7 +12,7 @@ use super::Node;
 use super::backend::Primaries;
 use crate::redis::cluster::hash_slot;
 use crate::redis::socket::AnyConnection;
-use crate::redis::{Endpoint, Members, Sentinels};
+use crate::redis::{Endpoint, Members, Sentinels, Split, SplitSearch};
 
 impl Node {
     /// Says which of its sentinels cannot be asked.
@@ -32,6 +32,12 @@ impl Node {
             Endpoint::Sentinel(sentinels) => Some(sentinels),
             _ => None,
         }
+    }
+
+    /// Finds out whether its clients can get different primaries, if the node has an address.
+    pub(crate) async fn find_split(&self, search: SplitSearch) -> Option<Split> {
+        let endpoint = self.usable_endpoint()?.clone();
+        self.backend()?.find_split(endpoint, search).await
     }
 
     /// Connects to the primary that has `key`. Not part of the API.

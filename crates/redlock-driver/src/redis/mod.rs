@@ -5,6 +5,7 @@
 //! | [`cluster`] | finds the primaries of a cluster, and routes each request to one of them | except `slot_rules` |
 //! | [`sentinel`] | finds the primary that sentinels name | except `rules` |
 //! | [`endpoint`] | connects to a server, through either of these or directly | yes |
+//! | [`split`] | finds out whether one address leads to several primaries | yes |
 //! | [`tasks`] | carries out what `rules` decides | yes |
 //! | [`tracking`] | receives the changes of keys | yes |
 //! | [`rules`] | decides which connection is used, and what becomes of each request | no |
@@ -19,6 +20,7 @@ mod endpoint;
 mod rules;
 mod sentinel;
 pub(crate) mod socket;
+mod split;
 mod tasks;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -31,5 +33,6 @@ pub(crate) use self::connect::{Deployment, Server, has_password_option, node_nam
 pub(crate) use self::endpoint::Endpoint;
 pub(crate) use self::sentinel::Sentinels;
 pub use self::socket::{Connect, Connection, MAX_UNANSWERED, PushSender};
+pub(crate) use self::split::{Split, SplitSearch};
 pub(crate) use self::tasks::unmanaged::UnmanagedConnection;
 pub(crate) use self::tasks::{ManagedConnection, ManagedOptions, reply_to};

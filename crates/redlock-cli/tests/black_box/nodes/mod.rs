@@ -7,6 +7,7 @@ mod failover;
 mod fence;
 mod rights;
 mod services;
+mod split;
 mod status;
 #[cfg(feature = "tls")]
 mod tls;

@@ -40,8 +40,9 @@ pub enum Severity {
 
 /// The kinds of problems and risks. New kinds come last, because the order is a part of the API.
 ///
-/// `Replica`, `ActiveReplication`, `SameServer`, `SharedKeys`, `Shard`, `SameCluster` and
-/// `RestartGuardUnsupported` are errors. `MayEvict` is one if the server has a memory limit.
+/// `Replica`, `ActiveReplication`, `SameServer`, `SharedKeys`, `Shard`, `SameCluster`,
+/// `SeveralServers`, `SplitSentinels` and `RestartGuardUnsupported` are errors. `MayEvict` is one
+/// if the server has a memory limit.
 /// `Unreachable` and `NoLease` are errors unless the cause is transient and a majority works, or
 /// only extending fails and renewal is off. All others are warnings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -197,6 +198,20 @@ pub enum FindingKind {
         /// The ttl of the manager's leases.
         ttl: Duration,
     },
+    /// The host name or the load balancer of the node leads to several servers that do not share
+    /// their keys. So each can grant the same lock.
+    #[non_exhaustive]
+    SeveralServers {
+        /// The address of each, with its `run_id` if that is known, as texts for people.
+        servers: Vec<String>,
+    },
+    /// A sentinel knows too few others for its quorum, or sentinels go on naming different
+    /// primaries. So clients may use different servers, and each can grant the same lock.
+    #[non_exhaustive]
+    SplitSentinels {
+        /// The address of each sentinel and what it monitors, as texts for people.
+        sentinels: Vec<String>,
+    },
 }
 
 impl FindingKind {
@@ -233,6 +248,8 @@ impl FindingKind {
             Self::CheckFailed { .. } => "check-failed",
             Self::ShortTtl { .. } => "short-ttl",
             Self::SlowConnection { .. } => "slow-connection",
+            Self::SeveralServers { .. } => "several-servers",
+            Self::SplitSentinels { .. } => "split-sentinels",
         }
     }
 }

@@ -8,6 +8,7 @@ mod facts;
 mod finding;
 mod query;
 mod rules;
+mod split;
 mod texts;
 mod trial;
 
@@ -46,14 +47,16 @@ pub struct TopologyReport {
 
 impl TopologyReport {
     /// `tried` has the result of the trial lease at each node, which had a fencing token if
-    /// `fencing` is true.
+    /// `fencing` is true. `of_connections` are the findings that do not follow from these.
     pub(crate) fn new(
         nodes: Vec<NodeFacts>,
         tried: &[Tried],
         config: &Config,
         fencing: bool,
+        of_connections: Vec<Finding>,
     ) -> Self {
         let mut findings = rules::check(&nodes, tried, config, fencing);
+        findings.extend(of_connections);
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
         Self { findings, nodes }
     }
@@ -73,6 +76,9 @@ impl<R: Runtime> Manager<R> {
     /// settings. On a cluster it does so with each primary. It finds:
     /// - nodes on which no lease can be held
     /// - replicas, shards of a cluster, and servers that are given twice under different names
+    /// - a host name or a load balancer that leads to several primaries
+    /// - sentinels that know too few others for their quorum, or go on naming different primaries.
+    ///   After a start or a failover they get 5 s to agree, which `limit` must allow for
     /// - servers that may evict or forget locks
     /// - slots of a cluster that are being moved
     /// - sentinels that cannot be asked, replicas that are not in sync, and failovers that take
@@ -84,9 +90,10 @@ impl<R: Runtime> Manager<R> {
     /// - ports that speak TLS although the URL has none, and the reverse. The probe for that sends
     ///   no password
     ///
-    /// Use it when a program starts, and for monitoring. It has its own connections, and leases do
-    /// not wait for it. The settings of the manager decide what counts as a problem, and not those
-    /// of single locks. Behind [`Node::cluster`](crate::Node::cluster), only one shard is checked.
+    /// Use it when a program starts, and for monitoring. It has its own connections, about a dozen
+    /// for each node, and leases do not wait for it. The settings of the manager decide what counts
+    /// as a problem, and not those of single locks. Behind [`Node::cluster`](crate::Node::cluster),
+    /// only one shard is checked.
     ///
     /// The trial lease has its own key, which expires after a few seconds if it cannot be released.
     /// [`verify_with`](Self::verify_with) chooses the key.
@@ -127,6 +134,10 @@ impl<R: Runtime> Manager<R> {
         let deadline = runtime.now().saturating_add(limit);
         let operation_timeout = self.config().operation_timeout();
         let leases = TrialLeases::new(&runtime, &nodes, limit, trial, by_clock)?;
+        let split_keys: Vec<_> = nodes
+            .iter()
+            .map(|_| trial.key())
+            .collect::<Result<_, _>>()?;
 
         // Runs in a task of the runtime, because timers work only there. The task releases the
         // trial leases even if the caller drops its future.
@@ -134,9 +145,10 @@ impl<R: Runtime> Manager<R> {
         let examine = async move {
             let queries = nodes
                 .iter()
-                .map(|node| query_node(&runtime, node, deadline, operation_timeout));
+                .zip(split_keys)
+                .map(|(node, key)| examine_node(&runtime, node, key, deadline, operation_timeout));
             let (queried, tried) = join(join_all(queries), leases.hold(&runtime, deadline)).await;
-            let (mut facts, slow_connections): (Vec<_>, Vec<_>) = queried.into_iter().unzip();
+            let (mut facts, findings): (Vec<_>, Vec<_>) = queried.into_iter().unzip();
 
             // `down_after` is how long sentinels wait before they count a primary as down. It is
             // known only while the node is connected to them, so it is read before `leases` is
@@ -146,18 +158,15 @@ impl<R: Runtime> Manager<R> {
             }
 
             // The caller may have dropped its future.
-            let _ = sender.send((facts, tried, slow_connections));
+            let _ = sender.send((facts, tried, findings.concat()));
         };
         fork::spawn(self.runtime(), examine).map_err(|_| Error::NoRuntime)?;
 
         // If the task ends without a result, its runtime has stopped.
-        let (facts, tried, slow_connections) = examined.await.map_err(|_| Error::NoRuntime)?;
+        let (facts, tried, findings) = examined.await.map_err(|_| Error::NoRuntime)?;
 
-        // The report has its errors first. Slow connections are warnings, so they can be appended.
-        let mut report = TopologyReport::new(facts, &tried, self.config(), trial.has_fencing());
-        report
-            .findings
-            .extend(slow_connections.into_iter().flatten());
+        let fencing = trial.has_fencing();
+        let report = TopologyReport::new(facts, &tried, self.config(), fencing, findings);
         Ok(report)
     }
 
@@ -184,6 +193,25 @@ impl<R: Runtime> Manager<R> {
         }
         Ok(by_clock)
     }
+}
+
+/// Returns the facts of a node, and the findings about its connections.
+async fn examine_node<R: Runtime>(
+    runtime: &R,
+    node: &Node,
+    split_key: String,
+    deadline: Instant,
+    operation_timeout: Duration,
+) -> (NodeFacts, Vec<Finding>) {
+    let began = runtime.now();
+    let (facts, slow_connection) = query_node(runtime, node, deadline, operation_timeout).await;
+    let query_time = runtime.now().saturating_since(began);
+
+    // The search comes second, because its connections would slow down the one that is timed, or
+    // take its place at a server that is near its `maxclients`.
+    let split = split::find_split(runtime, node, &facts, split_key, query_time, deadline).await;
+
+    (facts, split.into_iter().chain(slow_connection).collect())
 }
 
 /// Returns the facts of a node, and a finding if connecting to one of its servers takes longer than

@@ -31,6 +31,14 @@ impl FindingKind {
                 "set active-replica no, and name one of the two servers as the node".to_owned()
             }
             Self::SameServer => "name each server once, by one address".to_owned(),
+            Self::SeveralServers { .. } => {
+                "use a host name or a load balancer that leads to only one primary".to_owned()
+            }
+            Self::SplitSentinels { .. } => {
+                "make all servers replicas of one primary, and let all sentinels monitor it and reach each other, \
+                 with a quorum that is at most their number: see docs/sentinel.md"
+                    .to_owned()
+            }
             Self::SameCluster => {
                 "use independent servers, or the cluster as one logical node in single mode".to_owned()
             }
@@ -131,6 +139,15 @@ impl fmt::Display for FindingKind {
                 f.write_str("takes writes while it replicates another server, so that both can grant the same lock")
             }
             Self::SameServer => f.write_str("are one and the same server"),
+            Self::SeveralServers { servers } => {
+                let servers = servers.join(", ");
+                write!(f, "leads to several servers, which each grant the same lock ({})", printable(&servers))
+            }
+            Self::SplitSentinels { sentinels } => write!(
+                f,
+                "has sentinels that name different primaries or know too few others, which can give two holders ({})",
+                printable(&sentinels.join("; "))
+            ),
             Self::SameCluster => f.write_str("are parts of one Redis Cluster"),
             Self::Shard => {
                 f.write_str("is one shard of a Redis Cluster, and refuses locks that belong to another shard (MOVED)")

@@ -33,8 +33,8 @@ use self::in_memory::LastRestart;
 pub(super) use self::per_runtime::PerRuntime;
 pub(super) use self::user_connection::UserConnection;
 pub(super) use self::user_transport::UserTransport;
-use crate::redis::ClusterHealth;
 use crate::redis::socket::AnyConnection;
+use crate::redis::{ClusterHealth, Endpoint, Split, SplitSearch};
 use crate::request::{
     HealthTracker, KeyWatch, LeftoverReleases, NodeSettings, NodeState, OpenReleases, ReplySink,
     Request, RequestId, SendOptions,
@@ -94,6 +94,10 @@ pub(super) trait Backend: Send + Sync {
 
     fn check(&self) -> BoxFuture<'static, Result<(), Cause>> {
         Box::pin(ready(Ok(())))
+    }
+
+    fn find_split(&self, _: Endpoint, _: SplitSearch) -> BoxFuture<'static, Option<Split>> {
+        Box::pin(ready(None))
     }
 
     fn settled(&self) -> BoxFuture<'static, ()> {

@@ -15,7 +15,8 @@ use redlock_core::{Cause, Fault, Instant, Reply};
 use super::{Backend, BackendOptions, Primaries};
 use crate::redis::socket::AnyConnection;
 use crate::redis::{
-    ClusterConnection, Connect, Endpoint, ManagedConnection, ManagedOptions, reply_to,
+    ClusterConnection, Connect, Endpoint, ManagedConnection, ManagedOptions, Split, SplitSearch,
+    reply_to,
 };
 use crate::request::{
     KeyWatch, NodeState, OpenReleases, ReplySink, Request, RequestId, SendOptions,
@@ -367,6 +368,17 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
         match &self.first {
             Managed::Primary(primary) => primary.check().boxed(),
             Managed::Cluster(_) => ready(Ok(())).boxed(),
+        }
+    }
+
+    fn find_split(
+        &self,
+        endpoint: Endpoint,
+        search: SplitSearch,
+    ) -> BoxFuture<'static, Option<Split>> {
+        match &self.first {
+            Managed::Primary(primary) => search.run(primary.runtime().clone(), endpoint).boxed(),
+            Managed::Cluster(_) => ready(None).boxed(),
         }
     }
 

@@ -4,6 +4,7 @@ mod credentials;
 pub(super) mod dial;
 mod purpose;
 pub(super) mod server;
+mod survey;
 mod tls;
 mod uptime;
 pub(super) mod url;
@@ -13,6 +14,7 @@ pub(crate) use self::dial::{Attempt, OnDnsFailure, Progress, backoff, no_connect
 pub use self::dial::{CONNECT_TIMEOUT, DIAL_TIMEOUT, Resolved, Resolver};
 pub(crate) use self::purpose::Purpose;
 pub(crate) use self::server::Server;
+pub(crate) use self::survey::query_each_address;
 pub(crate) use self::tls::probe::{speaks_resp, speaks_tls};
 #[cfg(feature = "certificates")]
 pub(crate) use self::tls::{Certificates, CertificatesFn};

@@ -129,6 +129,16 @@ impl Server {
         result
     }
 
+    /// Runs only the [look-up](Self::look_up) of an attempt.
+    pub(super) async fn addresses(
+        &self,
+        runtime: &impl Connect,
+        attempt: &Attempt,
+    ) -> Result<Option<Vec<SocketAddr>>, Cause> {
+        let path = attempt.begin(runtime, node_name(&self.client), is_tls(&self.client));
+        self.look_up(runtime, attempt, &path).await
+    }
+
     /// Connects without a retry. An error names the step that has failed.
     async fn connect_once<R: Connect>(
         &self,
@@ -190,6 +200,10 @@ impl Server {
         attempt: &Attempt,
         path: &Path,
     ) -> Result<Option<Vec<SocketAddr>>, Cause> {
+        if let Some(address) = attempt.address() {
+            return Ok(Some(vec![address]));
+        }
+
         let Some(address) = self.host_and_port() else {
             return Ok(None);
         };

@@ -14,6 +14,7 @@ mod group;
 mod queries;
 mod replies;
 mod rules;
+mod survey;
 mod task;
 mod warnings;
 
@@ -33,6 +34,7 @@ pub(crate) use self::rules::evidence::{
 };
 pub(crate) use self::rules::failover::{FailoverState, ViewChange};
 use self::rules::primary::SentinelMachine;
+pub(crate) use self::rules::survey::{Agreement, Survey};
 pub(crate) use self::rules::{Primary, Verdict, View, failover_cause};
 use super::connect::Purpose;
 use super::connect::dial::{Attempt, DIAL_TIMEOUT, Progress, no_connection, within};

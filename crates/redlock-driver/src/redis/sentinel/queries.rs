@@ -290,7 +290,7 @@ impl Sentinels {
 
 impl<C: Connection> SentinelConnection<C> {
     /// Sends a subcommand of `SENTINEL`, and parses its reply.
-    async fn query<T: FromRedisValue>(&self, words: &[&str]) -> Result<T, Cause> {
+    pub(super) async fn query<T: FromRedisValue>(&self, words: &[&str]) -> Result<T, Cause> {
         let command = cmd("SENTINEL").arg(words).to_owned();
         let reply = value_or_cause(self.connection.call(command).await, &self.server)?;
         redis::from_redis_value(reply).map_err(|_| Cause::new(CauseKind::UnexpectedReply))

@@ -8,7 +8,7 @@ use std::time::Duration;
 use redis::{FromRedisValue, ParsingError, Value};
 
 use super::rules::replicas::{Contact, Link, ListedReplica};
-use super::rules::{FailoverStage, Peer};
+use super::rules::{FailoverStage, Monitoring, Peer};
 use crate::redis::codec::{InfoFields, address_name};
 
 /// The reply to `SENTINEL MASTER`, or one entry of `SENTINEL REPLICAS` or `SENTINEL SENTINELS`.
@@ -52,6 +52,20 @@ impl InstanceFields {
             "reconf_slaves" | "update_config" => FailoverStage::Promoted,
             _ => FailoverStage::Started,
         }
+    }
+
+    /// Reads the reply to `SENTINEL MASTER` for a survey.
+    pub(super) fn to_monitoring(&self) -> Option<Monitoring> {
+        let (host, port) = self.address()?;
+        Some(Monitoring {
+            primary: address_name(&host, port),
+            run_id: self.run_id().map(Arc::from),
+            epoch: self.number("config-epoch").unwrap_or(0),
+            stage: self.failover_stage(),
+            peers: self.count("num-other-sentinels"),
+            quorum: self.count("quorum"),
+            age: self.duration("role-reported-time"),
+        })
     }
 
     /// Reads an entry of `SENTINEL SENTINELS`.

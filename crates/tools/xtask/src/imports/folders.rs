@@ -7,11 +7,11 @@ use super::names::Imports;
 ///
 /// The folders of Sentinel and of the cluster are on several layers: a node needs them to find its server, and the router of a
 /// cluster needs the nodes.
-const LAYERS: [(&str, &str, &str); 19] = [
+const LAYERS: [(&str, &str, &str); 20] = [
     (
         "api",
         "api/",
-        "findings lease wait node slots socket codec request runtime",
+        "findings lease wait node split slots socket codec request runtime",
     ),
     (
         "findings",
@@ -23,12 +23,17 @@ const LAYERS: [(&str, &str, &str); 19] = [
     (
         "node",
         "node/",
-        "router tasks discovery slots connect socket codec request runtime",
+        "split router tasks discovery slots connect socket codec request runtime",
     ),
     (
         "redis",
         "redis/",
-        "router tasks discovery slots connect socket codec",
+        "split router tasks discovery slots connect socket codec",
+    ),
+    (
+        "split",
+        "redis/split.rs",
+        "discovery verdicts connect socket runtime",
     ),
     (
         "router",

@@ -38,6 +38,8 @@ pub(crate) struct Attempt {
     /// The dial has tried to connect before, and that has failed or is late.
     is_retry: bool,
     resolved: Arc<Mutex<Resolved>>,
+    /// The address that is dialled in place of a look-up.
+    address: Option<SocketAddr>,
 }
 
 /// What an attempt does if DNS gives no answer.
@@ -58,7 +60,17 @@ impl Attempt {
             may_fall_back: false,
             is_retry: false,
             resolved: Arc::default(),
+            address: None,
         }
+    }
+
+    /// Limits the attempt to one address of its host, if one is given.
+    pub(super) fn with_address(self, address: Option<SocketAddr>) -> Self {
+        Self { address, ..self }
+    }
+
+    pub(super) const fn address(&self) -> Option<SocketAddr> {
+        self.address
     }
 
     /// Returns the same attempt for one server, with a look-up of its own.

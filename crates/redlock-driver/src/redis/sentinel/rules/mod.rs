@@ -10,6 +10,7 @@ pub(super) mod query_plan;
 pub(super) mod replicas;
 pub(super) mod roster;
 pub(super) mod schedule;
+pub(super) mod survey;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +46,20 @@ pub(super) struct SentinelReport {
     pub(super) promoted_for: Option<Duration>,
     /// How long the primary may be silent until the sentinel considers it down.
     pub(super) down_after: Duration,
+}
+
+/// What a sentinel monitors, for a [`Survey`](survey::Survey).
+pub(super) struct Monitoring {
+    pub(super) primary: Arc<str>,
+    /// That of the primary, once the sentinel has reached it.
+    pub(super) run_id: Option<Arc<str>>,
+    pub(super) epoch: u64,
+    pub(super) stage: FailoverStage,
+    /// How many other sentinels it knows, also those that are down.
+    pub(super) peers: usize,
+    pub(super) quorum: usize,
+    /// The time since the sentinel was started or reset, or has switched to this primary.
+    pub(super) age: Duration,
 }
 
 /// The replicas that a sentinel knows, or why the user may not ask for them.

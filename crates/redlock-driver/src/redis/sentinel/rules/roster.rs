@@ -489,4 +489,4 @@ pub(crate) fn no_report() -> Cause {
 }
 
 /// No further sentinels are added to this many. Deployments have three to seven.
-const MAX_SENTINELS: usize = 64;
+pub(crate) const MAX_SENTINELS: usize = 64;
