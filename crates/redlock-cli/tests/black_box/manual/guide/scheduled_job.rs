@@ -23,7 +23,7 @@ const WAITING: usize = 2;
 fn site() -> Option<(Site, Receiver<()>)> {
     let site = Site::start()?;
     let monitor = TcpListener::bind("127.0.0.1:0").unwrap();
-    let [script] = blocks(PAGE, "sh");
+    let [_backup, script] = blocks(PAGE, "sh");
     assert!(script.contains("https://monitor.example/"));
     let url = format!("http://{}/", monitor.local_addr().unwrap());
     site.install(
@@ -87,6 +87,8 @@ fn unit_and_pod_succeed_without_the_lease_but_not_after_a_failed_job() {
         setting("Environment="),
         setting("ExecStart=")
     );
+    // The pod without the lease would wait for the whole minute.
+    let container = container.replace(" 1m ", " 3s ");
     for script in [service, container] {
         let Some((site, _requests)) = site() else {
             return;
@@ -99,6 +101,71 @@ fn unit_and_pod_succeed_without_the_lease_but_not_after_a_failed_job() {
         );
         assert_eq!(site.steps(), "report");
     }
+}
+
+#[test]
+fn pod_runs_the_job_after_its_first_connections_were_refused() {
+    let Some((site, _requests)) = site() else {
+        return;
+    };
+    let [container] = pod_commands(PAGE);
+
+    site.server.kill();
+    let mut pod = site.spawn(&container);
+    thread::sleep(ms(1_000));
+    site.server.restart();
+
+    pod.finish().succeeded();
+    assert_eq!(site.steps(), "report");
+}
+
+#[test]
+fn competing_lines_with_a_pipe_leave_a_whole_backup() {
+    let Some(site) = Site::start() else { return };
+    let [line, _script] = blocks(PAGE, "sh");
+    let line = line.replace("/mnt/shared/", &site.files.text(""));
+    let line = format!("unset REDLOCK_PASSWORD; {line}");
+    site.install_step("pause");
+    site.install("dump", "#!/bin/sh\necho first; pause; echo last");
+
+    site.write("pause.waits", "");
+    let mut machines = [site.spawn(&line), site.spawn(&line)];
+    wait_until("one has ended", HANG_LIMIT, || {
+        machines.iter_mut().any(|machine| !machine.is_running())
+    });
+    site.remove("pause.waits");
+    let mut codes = machines.map(|mut machine| machine.finish().code);
+    codes.sort_unstable();
+    let late = site.run(&line);
+
+    assert_eq!(site.run("gzip -dc backup.gz").succeeded(), "first\nlast\n");
+    assert_eq!((codes, late.code), ([0, 75], 75));
+}
+
+#[test]
+fn waiting_machine_takes_over_from_one_that_lacks_the_command() {
+    let Some((site, _requests)) = site() else {
+        return;
+    };
+    let broken = crontab(WAITING).replace("bin/nightly-report", "bin/missing");
+    site.run("redlock acquire --resource lock:nightly-report --ttl 10m")
+        .succeeded();
+
+    let sound = crontab(WAITING).replacen('\n', "\nexec ", 1);
+    let mut waiting = Running::start(&mut site.bare_shell(&sound));
+    wait_until("the machine waits", HANG_LIMIT, || {
+        !site.server.keys_matching("*:redlock-line:*").is_empty()
+    });
+
+    // The pause lets the broken machine get the lease first.
+    waiting.signal(Signal::STOP);
+    site.run("redlock release --force --resource lock:nightly-report")
+        .succeeded();
+    let winner = Running::start(&mut site.bare_shell(&broken)).finish();
+    waiting.signal(Signal::CONT);
+
+    assert_eq!([winner.code, waiting.finish().code], [127, 0]);
+    assert_eq!(site.steps(), "report");
 }
 
 #[test]
