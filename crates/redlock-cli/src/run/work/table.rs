@@ -67,8 +67,6 @@ pub(crate) struct Process {
     pub(crate) is_shell: bool,
     /// The stream of its parent that it reads from a pipe, as its standard input.
     pub(crate) reads: Option<Stream>,
-    /// The id of the youngest later child of its parent that writes to its standard input.
-    pub(crate) producer: Option<i32>,
     /// Whether it has not called `exec`, and so runs the program of the process that forked it.
     pub(crate) is_fork: bool,
     /// The address of its stack, which `exec` chooses at random and `fork` keeps. 0 if this program

@@ -223,6 +223,12 @@ fn script_that_logs_through_tee_survives_a_reload() {
     }
 }
 
+const STDERR_READERS: [&str; 3] = [
+    "exec > >(tee -a out) 2>&1",
+    "exec > >(cat | tee out) 2>&1",
+    "mkfifo pipe; tee out <pipe & exec >pipe 2>&1",
+];
+
 #[test]
 fn reader_that_a_daemon_keeps_alive_does_not_keep_the_lease() {
     let job = Job::new();
@@ -263,6 +269,32 @@ fn consumer_of_a_stopped_producer_reports_no_success() {
                 assert_eq!(leader.finish().code, 143);
                 assert!(!job.files.exists("success"), "{options:?} {script}");
             }
+        }
+    }
+}
+
+#[test]
+fn consumer_of_any_pipe_reports_no_success_beside_a_log_reader() {
+    let upload = "perl -e '<>; system qq(echo $$ >pids); 1 while <>; mkdir q(success)'";
+    // These get their signals between the producer and the consumer, which gives that time to end.
+    let others = "for i in {1..100}; do sleep 600 3>&- & done";
+    let dump = "{ echo; exec sleep 600; }";
+
+    for steps in [
+        format!("{upload} <data & {others}; {dump} >data"),
+        format!("{upload} data & {others}; {dump} >data"),
+        format!("cat data | {upload} & {others}; {dump} >data"),
+        format!("setsid {upload} <data & {others}; {dump} >data"),
+        format!("exec 3> >({upload}); {others}; echo >&3"),
+    ] {
+        for redirection in [TEES[0], STDERR_READERS[0]] {
+            let job = Job::new();
+            let script = format!("{redirection}; mkfifo data; {steps} & wait");
+            let mut leader = start(&job, &[], &script);
+
+            leader.signal(Signal::TERM);
+            assert_eq!(leader.finish().code, 143);
+            assert!(!job.files.exists("success"), "{script}");
         }
     }
 }

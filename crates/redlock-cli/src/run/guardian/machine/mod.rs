@@ -242,6 +242,11 @@ impl Machine {
         }
     }
 
+    /// Returns whether SIGKILL is planned or has been sent.
+    pub(super) fn plans_kill(&self) -> bool {
+        self.kill != Kill::NotPlanned
+    }
+
     /// Names the processes that run on. Call it when the machine is finished.
     pub(super) fn last_notice(&self) -> Option<Notice> {
         if !self.names_leftovers() {
@@ -576,8 +581,7 @@ impl Machine {
 
     /// Returns false if the command has ended by itself. What it has left then is no work.
     fn has_work(&self) -> bool {
-        let is_stop_planned =
-            self.kill != Kill::NotPlanned || self.steps.iter().any(Step::may_stop);
+        let is_stop_planned = self.plans_kill() || self.steps.iter().any(Step::may_stop);
         self.end.is_none() || self.sender.is_stopping() || is_stop_planned
     }
 

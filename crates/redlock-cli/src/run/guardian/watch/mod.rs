@@ -36,7 +36,9 @@ use crate::run::process::interrupt::TYPED;
 use crate::run::process::signals;
 use crate::run::process::terminal::Terminal;
 use crate::run::process::zombies::adopt_orphans;
+use crate::run::work::Target;
 use crate::run::work::system::System;
+use crate::run::work::system::open_pipes::OpenPipes;
 use crate::run::work::table::{Detail, Table};
 
 /// The machine, and the descriptors and children from which its inputs come.
@@ -142,7 +144,7 @@ impl Watch {
                 targets,
                 is_reported,
             } => {
-                let is_accepted = self.system.send(signal, &targets);
+                let is_accepted = self.send(signal, &targets);
                 if is_accepted && is_reported {
                     self.report(Report::Sent(signal));
                 }
@@ -157,6 +159,17 @@ impl Watch {
             Output::Notice(notice) => self.notices.print(notice),
             Output::EndListener => self.end_listener(),
         }
+    }
+
+    /// Sends a signal, and keeps the pipes of its targets open until all of them have it.
+    /// Returns whether any has got it.
+    fn send(&self, signal: Signal, targets: &[Target]) -> bool {
+        // Opening a named pipe can block on a file server, and nothing may delay SIGKILL.
+        let may_block = !self.machine.plans_kill();
+        let may_end_producer = signals::ends_by_default(signal.as_raw());
+        let _open_pipes = (may_block && may_end_producer).then(|| OpenPipes::of(targets));
+
+        self.system.send(signal, targets)
     }
 
     /// Waits for an event or for the deadline of the machine. Returns whether the key listener has

@@ -152,7 +152,7 @@ fn groups_in_order(work: &Work) -> Vec<Group<'_>> {
 }
 
 /// Returns each parent before its children, and the youngest child first. Only a process that reads
-/// the output of its parent or of a younger sibling comes before that one.
+/// the output of its parent comes before that one.
 ///
 /// A script must not see its step end, and go on to the next one. A consumer, such as the last
 /// stage of a pipeline, must not see the end of its input, and take that for success.
@@ -164,9 +164,7 @@ fn processes_in_order(work: &Work) -> Vec<&Process> {
     let mut children: BTreeMap<i32, Vec<&Process>> = BTreeMap::new();
     let mut readers: BTreeMap<i32, Vec<&Process>> = BTreeMap::new();
     for process in oldest_first {
-        if let Some(producer) = process.producer.and_then(|pid| work.find(pid)) {
-            readers.entry(producer.pid).or_default().push(process);
-        } else if work.is_orphan(process) {
+        if work.is_orphan(process) {
             // The roots are the processes without a parent in the work, which includes the command.
             stack.push(process);
         } else if process.reads.is_some() {

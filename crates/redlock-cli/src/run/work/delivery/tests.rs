@@ -300,25 +300,6 @@ fn launcher_can_start_between_a_key_and_the_first_table() {
 }
 
 #[test]
-fn older_consumer_gets_the_signal_before_its_producer() {
-    let log = |parent| process(101, parent).log_reader();
-    let consumer = |parent| process(102, parent).with(|it| it.producer = Some(103));
-    let tree = [
-        script(),
-        log(COMMAND),
-        consumer(COMMAND),
-        process(103, COMMAND),
-    ];
-
-    let case = Case::new(Signal::TERM, Scope::Program, &tree);
-    assert_eq!(case.first, [COMMAND, 102, 103]);
-
-    let mut case = Case::new(Signal::TERM, Scope::Main, &tree);
-    let orphans = [log(ROOT), consumer(ROOT), process(103, ROOT)];
-    assert_eq!(case.then(&orphans), [102, 103]);
-}
-
-#[test]
 fn consumer_gets_the_signal_before_its_producer() {
     let tree = |producer| {
         [

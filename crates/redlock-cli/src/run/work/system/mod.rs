@@ -4,6 +4,7 @@
 //! if `/proc` does not show it. A *wrapper* is a program such as `sudo` or `timeout`, which runs
 //! the command that its arguments name.
 
+pub(crate) mod open_pipes;
 mod procfs;
 mod search;
 
@@ -47,9 +48,6 @@ impl System {
             .descendants(self.group.map(Pid::as_raw_pid), detail);
         if detail > Detail::Tree {
             describe(&mut processes, detail);
-        }
-        if detail == Detail::Programs {
-            add_producers(&mut processes);
         }
 
         Table {
@@ -203,68 +201,12 @@ fn describe(processes: &mut [Process], detail: Detail) {
     }
 }
 
-/// Finds the consumers that are older than their producers. For `dump --file >(upload)`, the shell
-/// starts `upload` first.
-fn add_producers(processes: &mut [Process]) {
-    let mut oldest_first: Vec<_> = processes.iter_mut().filter(|it| !it.is_hidden()).collect();
-    oldest_first.sort_by_key(|process| (process.started, process.pid));
-
-    // The processes that read a pipe, by their parent and by that pipe.
-    let mut consumers: BTreeMap<i32, BTreeMap<u64, &mut Process>> = BTreeMap::new();
-    for process in oldest_first {
-        if let Some(siblings) = consumers.get_mut(&process.parent) {
-            for pipe in procfs::output_pipes(process.pid) {
-                if let Some(consumer) = siblings.get_mut(&pipe) {
-                    consumer.producer = Some(process.pid);
-                }
-            }
-        }
-
-        if process.reads.is_none()
-            && let Some(pipe) = procfs::input_pipe(process)
-        {
-            let siblings = consumers.entry(process.parent).or_default();
-            siblings.insert(pipe, process);
-        }
-    }
-}
-
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use std::os::unix::process::ExitStatusExt as _;
-    use std::process::{Command, Stdio};
+    use std::process::Command;
 
     use super::*;
-
-    #[test]
-    fn later_sibling_that_writes_to_a_process_is_its_producer() {
-        let start = |input: Stdio, output: Stdio| {
-            let mut sleep = Command::new("sleep");
-            sleep
-                .arg("600")
-                .stdin(input)
-                .stdout(output)
-                .spawn()
-                .unwrap()
-        };
-        let mut consumer = start(Stdio::piped(), Stdio::null());
-        let producer = start(Stdio::null(), consumer.stdin.take().unwrap().into());
-        let children = [consumer, producer, start(Stdio::piped(), Stdio::piped())];
-
-        let mut processes = Vec::new();
-        for (started, child) in (0..).zip(&children) {
-            let process = procfs::read(child.id().try_into().unwrap()).unwrap();
-            processes.push(process.started_at(started));
-        }
-        add_producers(&mut processes);
-        for mut child in children {
-            child.kill().unwrap();
-            child.wait().unwrap();
-        }
-
-        let producers: Vec<_> = processes.iter().map(|process| process.producer).collect();
-        assert_eq!(producers, [Some(processes[1].pid), None, None]);
-    }
 
     #[test]
     fn later_process_with_the_same_id_gets_no_signal() {

@@ -120,18 +120,6 @@ pub(super) fn parent_stream(process: &Process) -> Option<Stream> {
     is_pipe.then_some(stream)
 }
 
-/// Returns the inode of the pipe that a process has as its standard input, unless its parent reads
-/// that too.
-pub(super) fn input_pipe(process: &Process) -> Option<u64> {
-    pipe(process.pid, 0).filter(|&input| pipe(process.parent, 0) != Some(input))
-}
-
-/// Returns the inodes of the pipes that a process has as its standard output or in its arguments.
-pub(super) fn output_pipes(pid: i32) -> impl Iterator<Item = u64> {
-    let descriptors = named_descriptors(pid).chain([1]);
-    descriptors.filter_map(move |descriptor| pipe(pid, descriptor))
-}
-
 /// Adds what only `/proc/PID/status` has.
 pub(super) fn add_status(process: &mut Process) {
     let status = fs::read(format!("/proc/{}/status", process.pid)).unwrap_or_default();
@@ -146,13 +134,6 @@ pub(super) fn add_status(process: &mut Process) {
     // The signals that are both pending and blocked.
     process.held = field("ShdPnd:", 16) & field("SigBlk:", 16);
     process.wakeups = field("voluntary_ctxt_switches:", 10);
-}
-
-/// Returns the inode of a descriptor, if it is an anonymous pipe.
-fn pipe(pid: i32, descriptor: i32) -> Option<u64> {
-    let link = fs::read_link(format!("/proc/{pid}/fd/{descriptor}")).ok()?;
-    let inode = link.to_str()?.strip_prefix("pipe:[")?.strip_suffix(']')?;
-    inode.parse().ok()
 }
 
 /// Returns the descriptors that a command line names, such as 63 for `--file=/dev/fd/63`.
