@@ -378,6 +378,28 @@ impl Work {
         chosen.map(|process| process.pid).collect()
     }
 
+    /// Returns the ids of the living members below those with these ids.
+    fn descendants_of(&self, ids: &BTreeSet<i32>) -> BTreeSet<i32> {
+        let mut descendants = BTreeSet::new();
+        for process in self.living() {
+            if ids.contains(&process.parent) || descendants.contains(&process.parent) {
+                descendants.insert(process.pid);
+            }
+        }
+        descendants
+    }
+
+    /// Returns the ids of the processes above the members with these ids.
+    fn ancestors_of(&self, ids: &BTreeSet<i32>) -> BTreeSet<i32> {
+        let mut ancestors = BTreeSet::new();
+        for process in self.members.iter().rev() {
+            if ids.contains(&process.pid) || ancestors.contains(&process.pid) {
+                ancestors.insert(process.parent);
+            }
+        }
+        ancestors
+    }
+
     /// Names the group of the command, if this program may signal none of its processes.
     fn protected_group_name(&self) -> Option<String> {
         (self.group_state == GroupState::Protected).then(|| self.group_name())

@@ -60,8 +60,10 @@ pub(crate) struct Process {
     pub(crate) held: u64,
     /// How often it has gone to sleep.
     pub(crate) wakeups: u64,
-    /// Whether it is a shell that sleeps until one of its children in the table ends.
+    /// Whether it sleeps until one of its children in the table ends.
     pub(crate) is_waiting: bool,
+    /// Whether it sleeps in the read of an empty pipe.
+    pub(crate) awaits_input: bool,
     /// Whether this program lacks the permission to send it a signal.
     pub(crate) is_protected: bool,
     pub(crate) is_shell: bool,

@@ -229,6 +229,132 @@ const STDERR_READERS: [&str; 3] = [
     "mkfifo pipe; tee out <pipe & exec >pipe 2>&1",
 ];
 
+/// Sends a signal to a script that logs to the file `out`, and waits until `redlock` has ended.
+fn stop_logging_script(options: &[&str], script: &str, signal: Signal) -> (Job, i32) {
+    eprintln!("{options:?} {script}");
+    let job = Job::new();
+    let mut leader = start(&job, options, script);
+    job.files.await_line("out");
+
+    leader.signal(signal);
+    let code = leader.finish().code;
+    (job, code)
+}
+
+#[test]
+fn trap_that_waits_for_its_log_reader_ends_with_a_whole_log() {
+    for redirection in TEES.into_iter().chain(STDERR_READERS) {
+        for options in SPARING_MODES {
+            let script = format!(
+                "{redirection}; trap 'kill $!; (sleep 0.2; echo tidied) & wait; exit 3' TERM
+                sh worker & echo; wait"
+            );
+
+            let (job, code) = stop_logging_script(options, &script, Signal::TERM);
+            assert_eq!(code, 3);
+            assert!(job.files.read("out").contains("tidied"));
+        }
+    }
+}
+
+#[test]
+fn any_wait_for_a_log_reader_ends_after_a_stop() {
+    let service = r#"exec perl -e '
+        $SIG{TERM} = sub { 1 while wait > 0; exit };
+        system "echo; echo $$ >pids"; sleep 1 while 1'"#;
+
+    for redirection in [TEES[0], STDERR_READERS[0]] {
+        for (rest, signal) in [
+            ("trap : TERM; sh worker & echo; wait; wait", Signal::TERM),
+            ("trap wait EXIT; sh worker & echo; wait", Signal::TERM),
+            ("trap 'wait; exit' HUP; sh worker & echo; wait", Signal::HUP),
+            (service, Signal::TERM),
+        ] {
+            let script = format!("{redirection}; {rest}");
+
+            let (job, _) = stop_logging_script(&["--grace=10m"], &script, signal);
+            assert!(!job.is_locked());
+        }
+    }
+}
+
+#[test]
+fn inner_script_that_waits_for_its_log_reader_ends_after_the_command() {
+    let script = "(mkfifo pipe; tee out <pipe & exec >pipe 2>&1
+        trap 'sleep 0.5; wait; mkdir clean' TERM; sh worker & echo; wait); exit 3";
+
+    let (job, _) = stop_logging_script(&["--grace=100ms"], script, Signal::TERM);
+    assert!(job.files.exists("clean"));
+}
+
+#[test]
+fn wait_for_a_busy_log_reader_ends_after_the_grace_time() {
+    let script = "exec > >(echo >out; sleep 600) 2>&1; reader=$!
+        trap 'wait $reader; exit 3' TERM; sh worker & wait";
+
+    let (_, code) = stop_logging_script(&["--grace=100ms"], script, Signal::TERM);
+    assert_eq!(code, 3);
+}
+
+#[test]
+fn clean_up_keeps_its_log_reader_beyond_the_grace_time() {
+    let slow_reader = "exec > >(echo >out; log=$(cat); sleep 0.8; echo $log >out) 2>&1; reader=$!";
+    for (redirection, trap) in [
+        (TEES[0], "sleep 0.8; echo tidied"),
+        (TEES[2], "mkfifo idle; read -t 0.8 <>idle; echo tidied"),
+        (STDERR_READERS[1], "(sleep 0.8; echo tidied) & wait $!"),
+        (slow_reader, "echo tidied; exec >&- 2>&-; wait $reader"),
+    ] {
+        let script = format!(
+            "{redirection}; trap '{trap}; until grep -q tidied out; do sleep 0.02; done; exit 3' TERM
+            sh worker & echo; wait"
+        );
+
+        let (_, code) = stop_logging_script(&["--grace=100ms"], &script, Signal::TERM);
+        assert_eq!(code, 3);
+    }
+}
+
+#[test]
+fn consumer_behind_an_awaited_tee_reports_no_success() {
+    let script = "exec > >(tee out | { cat && mkdir success; })
+        trap 'kill $!; wait; exit 3' TERM; sh worker & echo; wait";
+
+    for options in SPARING_MODES {
+        let (job, _) = stop_logging_script(options, script, Signal::TERM);
+        assert!(!job.files.exists("success"));
+    }
+}
+
+#[test]
+fn awaited_log_reader_that_ignores_the_signal_is_named() {
+    let job = Job::new();
+    let script = "exec > >(trap '' TERM; exec tee out) 2>&1; reader=$!
+        trap 'wait $reader' TERM; echo; echo $$ >pids; wait $reader";
+    let mut leader = start(&job, &["--grace=100ms", "--renew=100ms"], script);
+    job.files.await_line("out");
+
+    leader.signal(Signal::TERM);
+    job.await_message("(tee)");
+
+    job.delete_key();
+    assert_eq!(leader.finish().code, 76);
+}
+
+#[test]
+fn idle_reader_that_a_daemon_keeps_alive_does_not_delay_a_stop() {
+    for redirection in [TEES[0], STDERR_READERS[0]] {
+        let script = format!(
+            "{redirection}; (setsid sh daemon 3>&1 &); until [ -s daemons ]; do sleep 0.02; done
+            trap 'echo tidied' EXIT; echo; sh worker"
+        );
+
+        let (job, _) = stop_logging_script(&["--grace=10m"], &script, Signal::TERM);
+        assert!(job.files.read("out").contains("tidied"));
+        assert!(is_alive(job.files.await_pid("daemons")));
+    }
+}
+
 #[test]
 fn reader_that_a_daemon_keeps_alive_does_not_keep_the_lease() {
     let job = Job::new();

@@ -119,12 +119,12 @@ impl Sender {
     pub(super) fn follow_up(&mut self, work: &mut Work, now: Duration) -> Vec<Output> {
         let mut outputs = Vec::new();
         if let Some(stop) = &mut self.stop {
-            outputs.extend(stop.follow_up(work, now));
+            outputs.extend(stop.follow_up(work, self.grace, now));
         }
         if self.is_reloading(now)
             && let Some(reload) = &mut self.reload
         {
-            outputs.extend(reload.follow_up(work, now));
+            outputs.extend(reload.follow_up(work, self.grace, now));
         }
         outputs
     }
@@ -209,11 +209,16 @@ impl Sender {
 }
 
 impl Sent {
-    fn follow_up(&mut self, work: &mut Work, now: Duration) -> Vec<Output> {
+    fn follow_up(&mut self, work: &mut Work, grace: Duration, now: Duration) -> Vec<Output> {
         let is_late = now >= self.at + WRAPPER_DELAY;
-        let batch = self.delivery.follow_up(work, is_late);
+        let left = self.delivery.follow_up(work, is_late);
+        let readers = self.delivery.end_awaited_readers(work, grace, now);
+
+        let signal = self.delivery.signal();
         let is_reported = false;
-        outputs(self.delivery.signal(), batch, is_reported)
+        let mut all = outputs(signal, left, is_reported);
+        all.extend(outputs(signal, readers, is_reported));
+        all
     }
 }
 

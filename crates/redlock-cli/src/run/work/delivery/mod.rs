@@ -12,8 +12,10 @@
 //! `Group` for the command's process group; `All` for the whole work. A process is *protected* if
 //! we lack the permission to signal it.
 
+mod awaited_readers;
 mod clean_up;
 mod daemons;
+mod log_readers;
 mod receipts;
 mod routes;
 mod scripts;
@@ -25,8 +27,10 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
+use awaited_readers::AwaitedReaders;
 use clean_up::EarlierWork;
 use daemons::Origins;
+use log_readers::LogReaders;
 use receipts::Receipts;
 use routes::Router;
 
@@ -40,6 +44,8 @@ pub(crate) struct Delivery {
     scope: Scope,
     router: Router,
     receipts: Receipts,
+    log_readers: LogReaders,
+    awaited_readers: AwaitedReaders,
     /// `None` if it is not known when the work has got the signal.
     earlier: Option<EarlierWork>,
     /// `None` if what starts after the signal is treated as all other work.
@@ -69,6 +75,8 @@ impl Delivery {
             scope,
             router: Router::new(signal, scope),
             receipts: Receipts::default(),
+            log_readers: LogReaders::new(scope),
+            awaited_readers: AwaitedReaders::default(),
             earlier: None,
             clean_up: None,
             first_group: BTreeSet::new(),
@@ -95,13 +103,13 @@ impl Delivery {
 
     /// Includes the readers of logs, for a signal that is known to be for the whole group.
     pub(crate) fn with_log_readers(mut self) -> Self {
-        self.router.include_log_readers();
+        self.log_readers.stop_sparing();
         self
     }
 
     /// Includes the clean-up and the readers of logs in all later rounds.
     pub(crate) fn stop_sparing(&mut self) {
-        self.router.include_log_readers();
+        self.log_readers.stop_sparing();
         if let Some(clean_up) = &mut self.clean_up {
             clean_up.is_spared = false;
         }
@@ -118,7 +126,7 @@ impl Delivery {
             .living()
             .filter(|process| process.group == work.group());
         self.first_group = in_group.map(Process::identity).collect();
-        self.router.note_log_readers(work);
+        self.log_readers.update(work);
 
         let due = work.ids_of(|process| self.is_due_at_first(process, work));
         self.send(work, &due)
@@ -131,7 +139,7 @@ impl Delivery {
     /// processes behind them get it from us: a script that saw its step end before it had the
     /// signal itself would go on to the next step.
     pub(crate) fn follow_up(&mut self, work: &mut Work, is_late: bool) -> Batch {
-        self.router.note_log_readers(work);
+        self.log_readers.update(work);
         if let Some(earlier) = &self.earlier {
             let new = work.living().filter(|process| earlier.is_new(process));
             self.receipts.note_late_members(new);
@@ -153,11 +161,30 @@ impl Delivery {
         self.send(work, &due)
     }
 
+    /// Returns the log readers that would keep the stop from ending. Call it once for each table.
+    pub(crate) fn end_awaited_readers(
+        &mut self,
+        work: &mut Work,
+        grace: Duration,
+        now: Duration,
+    ) -> Batch {
+        let due = self
+            .awaited_readers
+            .update(work, &self.log_readers, grace, now);
+
+        // A reader that ignores the signal is left out, so that `names_without_signal` names it.
+        let receivers = work.ids_of(|process| {
+            let has_effect = !process.ignores(self.signal) && !self.receipts.contains(process);
+            due.contains(&process.pid) && has_effect
+        });
+        self.send_directly(work, &receivers)
+    }
+
     /// Returns the further receivers of a signal that has turned out to be for the whole group.
     pub(crate) fn widen(&mut self, work: &mut Work) -> Batch {
-        self.router.include_log_readers();
+        self.log_readers.stop_sparing();
         let rest = work.ids_of(|process| {
-            self.first_group.contains(&process.identity()) && self.lacks_signal(process)
+            self.first_group.contains(&process.identity()) && !self.receipts.contains(process)
         });
         self.send_directly(work, &rest)
     }
@@ -167,7 +194,16 @@ impl Delivery {
         if self.scope == Scope::All {
             return None;
         }
-        list(work.living().filter(|process| self.lacks_signal(process)))
+
+        // A spared log reader can be the cause only if a shell has nothing else to wait for.
+        let mut scripts = self.log_readers.scripts_without_commands(work);
+        scripts.retain(|&pid| work.find(pid).is_some_and(|script| script.is_shell));
+        let last_readers = work.descendants_of(&scripts);
+        list(work.living().filter(|process| {
+            let may_be_cause =
+                !self.log_readers.spares(process) || last_readers.contains(&process.pid);
+            may_be_cause && !self.receipts.contains(process)
+        }))
     }
 
     /// Notes where the processes of a new table come from, for [`new_daemons`](Self::new_daemons).
@@ -258,14 +294,12 @@ impl Delivery {
         earlier.is_new(process) && !is_reached
     }
 
-    fn lacks_signal(&self, process: &Process) -> bool {
-        !self.receipts.contains(process) && !self.router.is_log_reader(process)
-    }
-
     /// Returns the calls by which the signal comes once to each process that is due, and to those
     /// below it that the scope includes.
     fn send(&mut self, work: &mut Work, due: &BTreeSet<i32>) -> Batch {
-        let routes = self.router.route(work, due, &mut self.receipts);
+        let routes = self
+            .router
+            .route(work, due, &self.log_readers, &mut self.receipts);
         let batch = self.send_directly(work, &routes.direct);
 
         // Only now, because the wrapper that signals such a group may be in it.

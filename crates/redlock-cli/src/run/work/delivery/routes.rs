@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustix::process::Signal;
 
+use super::log_readers::LogReaders;
 use super::receipts::Receipts;
 use super::scripts::{Forwarder, Scripts};
 use crate::run::process::signals::{STOPS, ends_by_default, terminates};
@@ -26,19 +27,7 @@ pub(super) struct Router {
     scope: Scope,
     /// The processes that existed when the signal came to a process above them.
     below_receivers: BTreeSet<Identity>,
-    /// `None` if they are not spared.
-    log_readers: Option<LogReaders>,
     scripts: Scripts,
-}
-
-/// The processes without which a script's handler would die of SIGPIPE.
-#[derive(Default)]
-struct LogReaders {
-    /// The readers of a script's standard error, with their descendants.
-    of_stderr: BTreeSet<Identity>,
-    /// Each `tee` that reads a script's output. That may be a backup, but `tee` publishes nothing.
-    /// The signal goes on to its descendants, which might.
-    tees: BTreeSet<Identity>,
 }
 
 /// The result of one round.
@@ -78,61 +67,8 @@ impl Router {
             signal,
             scope,
             below_receivers: BTreeSet::new(),
-            log_readers: Some(LogReaders::default()),
             scripts: Scripts::default(),
         }
-    }
-
-    /// Notes the processes that read a script's log, as `tee` does after `exec > >(tee log) 2>&1`,
-    /// so that they get no signal. They can be recognized only while their script lives.
-    pub(super) fn note_log_readers(&mut self, work: &Work) {
-        let Some(log_readers) = &mut self.log_readers else {
-            return;
-        };
-
-        for process in work.living() {
-            let Some(parent) = work.parent_of(process) else {
-                continue;
-            };
-
-            // With `Main`, the reader of the command is spared, whatever that runs. With `Program`,
-            // only that of a shell is, because another program decides about its children.
-            let keeps_its_reader = match self.scope {
-                Scope::Main => work.is_command(parent),
-                Scope::Program => parent.is_shell,
-                Scope::Group | Scope::All => false,
-            };
-            let reads_log = keeps_its_reader && process.reads == Some(Stream::Stderr);
-            if reads_log || log_readers.of_stderr.contains(&parent.identity()) {
-                log_readers.of_stderr.insert(process.identity());
-            }
-
-            // After `exec service`, the script is no shell any more.
-            let keeps_its_tee = |script| match self.scope {
-                Scope::Main => work.is_command(script),
-                Scope::Program => true,
-                Scope::Group | Scope::All => false,
-            };
-            if script_of_tee(process, work).is_some_and(keeps_its_tee) {
-                log_readers.tees.insert(process.identity());
-            }
-        }
-    }
-
-    /// Treats log readers as all other processes from here on.
-    pub(super) fn include_log_readers(&mut self) {
-        self.log_readers = None;
-    }
-
-    pub(super) fn is_log_reader(&self, process: &Process) -> bool {
-        let readers = self.log_readers.as_ref();
-        let is_tee = readers.is_some_and(|readers| readers.tees.contains(&process.identity()));
-        is_tee || self.reads_stderr(process)
-    }
-
-    fn reads_stderr(&self, process: &Process) -> bool {
-        let readers = self.log_readers.as_ref();
-        readers.is_some_and(|readers| readers.of_stderr.contains(&process.identity()))
     }
 
     pub(super) fn was_below_receiver(&self, process: &Process) -> bool {
@@ -150,13 +86,14 @@ impl Router {
         &mut self,
         work: &Work,
         due: &BTreeSet<i32>,
+        log_readers: &LogReaders,
         receipts: &mut Receipts,
     ) -> Routes {
         let mut routes = Routes::default();
         let mut reached: BTreeMap<i32, Reached<'_>> = BTreeMap::new();
 
         for process in work.living() {
-            if self.reads_stderr(process) {
+            if log_readers.spares_with_descendants(process) {
                 continue;
             }
 
@@ -190,7 +127,7 @@ impl Router {
             };
 
             match route {
-                Route::Direct if self.is_log_reader(process) => {}
+                Route::Direct if log_readers.spares(process) => {}
                 Route::Direct => _ = routes.direct.insert(process.pid),
                 Route::Forwarded | Route::InnerGuardian => receipts.add(process),
                 Route::Presumed | Route::Unknown => {}
@@ -304,25 +241,5 @@ impl Router {
         } else {
             Route::Direct
         }
-    }
-}
-
-/// If a process is a `tee`, returns the one whose output it reads: its parent, or the parent of
-/// the subshell that runs `>(tee log)`.
-fn script_of_tee<'a>(process: &Process, work: &'a Work) -> Option<&'a Process> {
-    if process.name != "tee" {
-        return None;
-    }
-
-    let parent = work.parent_of(process)?;
-    if process.reads.is_some() {
-        return Some(parent);
-    }
-
-    let is_subshell = parent.is_shell && parent.is_fork;
-    if is_subshell && parent.reads.is_some() {
-        work.parent_of(parent)
-    } else {
-        None
     }
 }

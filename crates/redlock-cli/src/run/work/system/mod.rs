@@ -15,6 +15,7 @@ use rustix::process::{
     Pid, Signal, kill_process, kill_process_group, test_kill_process, test_kill_process_group,
 };
 
+use procfs::Sleep;
 use search::{Search, hidden, is_child};
 
 use super::table::{Detail, GroupState, Process, Table};
@@ -186,18 +187,27 @@ fn describe(processes: &mut [Process], detail: Detail) {
             process.words = procfs::words(process.pid);
         }
 
-        if needs_programs && child_count(process.pid) > 0 {
-            // A waiting shell wakes only for a signal or the end of a child, so its count of
-            // wake-ups (`add_status`) can show later that it got a signal. The children are read
-            // again after that count: if one has ended meanwhile, the shell does not count as
-            // waiting.
-            let is_waiting = process.is_shell && procfs::is_waiting(process.pid);
-            procfs::add_status(process);
-            if is_waiting {
-                let children_now = procfs::children(process).map(BTreeSet::from_iter);
-                process.is_waiting = children_now.as_ref() == children.get(&process.pid);
-            }
+        if needs_programs && let Some(children) = children.get(&process.pid) {
+            add_sleep(process, children);
         }
+    }
+}
+
+/// Adds what a process with these living children sleeps for, and how often it has woken.
+fn add_sleep(process: &mut Process, children: &BTreeSet<i32>) {
+    let sleep = procfs::sleep(process);
+    process.awaits_input = sleep == Some(Sleep::ForInput);
+    if children.is_empty() && !process.awaits_input {
+        return;
+    }
+
+    // A waiting shell wakes only for a signal or the end of a child, so its count of wake-ups
+    // (`add_status`) can show later that it got a signal. The children are read again after that
+    // count: if one has ended meanwhile, the shell does not count as waiting.
+    procfs::add_status(process);
+    if sleep == Some(Sleep::ForChild) {
+        let children_now = procfs::children(process).map(BTreeSet::from_iter);
+        process.is_waiting = children_now.as_ref() == Some(children);
     }
 }
 

@@ -8,6 +8,14 @@ use std::os::unix::fs::{DirEntryExt as _, FileTypeExt as _};
 use crate::run::work::table::{Process, State, Stream};
 use crate::run::work::wrappers;
 
+/// What a process sleeps for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sleep {
+    ForChild,
+    /// Data in a pipe.
+    ForInput,
+}
+
 /// Returns false if `/proc` is missing, or belongs to another PID namespace. There its ids name
 /// other processes.
 pub(super) fn is_usable(own_pid: i32) -> bool {
@@ -86,12 +94,22 @@ pub(super) fn is_shell(pid: i32) -> bool {
     }
 }
 
-/// Returns whether the process sleeps in one of the calls in which a shell waits for its children.
-pub(super) fn is_waiting(pid: i32) -> bool {
-    let function = fs::read_to_string(format!("/proc/{pid}/wchan")).unwrap_or_default();
-    ["do_wait", "sigsuspend"]
-        .iter()
-        .any(|name| function.contains(name))
+/// Returns what a process sleeps for, by the kernel function in which it does.
+pub(super) fn sleep(process: &Process) -> Option<Sleep> {
+    // The file describes only the first thread, and the others of a program may be working.
+    if process.threads > 1 && !process.is_shell {
+        return None;
+    }
+
+    let function = fs::read_to_string(format!("/proc/{}/wchan", process.pid)).ok()?;
+    let is_wait_of_shell = process.is_shell && function.contains("sigsuspend");
+    if is_wait_of_shell || function.contains("do_wait") {
+        Some(Sleep::ForChild)
+    } else if function.contains("pipe_read") {
+        Some(Sleep::ForInput)
+    } else {
+        None
+    }
 }
 
 /// Returns the stream of its parent that a process reads from a pipe, as its standard input.

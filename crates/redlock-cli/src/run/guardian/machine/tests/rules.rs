@@ -576,6 +576,67 @@ fn what_was_spared_gets_the_signal_once_after_the_grace_time() {
     }
 }
 
+fn waiting_script() -> Process {
+    command().shell().trapping().with(|it| it.is_waiting = true)
+}
+
+fn idle_reader(parent: i32) -> Process {
+    worker(parent)
+        .log_reader()
+        .with(|it| it.awaits_input = true)
+}
+
+#[test]
+fn awaited_reader_gets_the_signal_once_when_neither_it_nor_its_script_has_woken() {
+    let mut rig = Rig::new(POLICY, &[waiting_script(), idle_reader(COMMAND)]);
+    assert_eq!(rig.order(STOP).receivers(Signal::TERM), [COMMAND]);
+
+    for woken in [0, 1] {
+        rig.processes[woken].wakeups += 1;
+        assert_eq!(rig.after(40).receivers(Signal::TERM), NONE);
+    }
+
+    assert_eq!(rig.after(40).receivers(Signal::TERM), [101]);
+    assert_eq!(rig.after(GRACE).receivers(Signal::TERM), NONE);
+}
+
+#[test]
+fn awaited_reader_has_the_grace_time_if_it_or_an_orphan_still_works() {
+    let busy_reader = worker(COMMAND).log_reader();
+    for left in [
+        vec![waiting_script(), busy_reader],
+        vec![waiting_script(), idle_reader(COMMAND), process(102, ROOT)],
+    ] {
+        let tree = [
+            waiting_script(),
+            idle_reader(COMMAND),
+            process(102, COMMAND),
+        ];
+        let mut rig = Rig::new(POLICY, &tree);
+        assert_eq!(rig.order(STOP).after(60_000).receivers(Signal::TERM), NONE);
+
+        rig.processes = left;
+        assert_eq!(rig.after(40).receivers(Signal::TERM), NONE);
+        assert_eq!(rig.after(GRACE - 1).receivers(Signal::TERM), NONE);
+        assert_eq!(rig.after(1).receivers(Signal::TERM), [101]);
+    }
+}
+
+#[test]
+fn caller_of_a_waiting_script_keeps_its_own_reader() {
+    let inner_script = waiting_script().with(|it| (it.pid, it.parent) = (102, COMMAND));
+    let inner_reader = idle_reader(102).with(|it| it.pid = 103);
+    let tree = [
+        waiting_script(),
+        idle_reader(COMMAND),
+        inner_script,
+        inner_reader,
+    ];
+
+    let mut rig = Rig::new(POLICY, &tree);
+    assert_eq!(rig.order(STOP).after(40).receivers(Signal::TERM), [103]);
+}
+
 #[test]
 fn signal_all_gives_a_clean_up_no_grace_time() {
     let mut rig = service(Policy {
