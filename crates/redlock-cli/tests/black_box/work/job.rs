@@ -21,8 +21,8 @@ impl Job {
     /// Creates the scripts `worker`, which writes for a moment after SIGTERM or SIGINT, and `stubborn` and `daemon`, which
     /// go on. Each writes its id to the file `pids`, or `daemons`, and a line to `signals` for each signal.
     ///
-    /// If GNU `timeout` 9.1 gets a signal before its `fork` has returned, it exits without forwarding it. So a script
-    /// writes its id only when such a parent is waiting.
+    /// If GNU `timeout` 9.1 gets a signal before its `fork` has returned, it exits without forwarding it. If bash gets
+    /// one then, its EXIT trap waits for the new child too. So a script writes its id only when such a parent is waiting.
     pub(crate) fn new() -> Self {
         let ((nodes, urls), files) = (shared(1), Files::new());
         for (name, pids, line, rounds) in [
@@ -32,7 +32,7 @@ impl Job {
         ] {
             let script = format!(
                 "exec >/dev/null 2>&1; cd {folder}; left=-1\n\
-                 while read -r _ parent state _ </proc/$PPID/stat && [ \"$parent$state\" = '(timeout)R' ]; do sleep 0.01; done\n\
+                 while read -r _ parent state _ </proc/$PPID/stat && case $parent$state in '(timeout)R' | '(bash)R') ;; *) false ;; esac; do sleep 0.01; done\n\
                  trap 'echo {name} >>signals; left={rounds}' TERM INT USR1; echo $$ >>{pids}\n\
                  while [ -e {folder}{name} ] && [ $left != 0 ]; do {line}; sleep 0.05; left=$((left - 1)); done",
                 folder = files.text(""),
