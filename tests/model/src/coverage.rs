@@ -12,6 +12,8 @@ pub(crate) struct StepOutcome {
     pub(crate) events: Vec<(usize, Event)>,
     /// A node was sent a second delete, because an acquire was executed late.
     pub(crate) deleted_again: bool,
+    /// An attempt was won after its timeout.
+    pub(crate) acquired_overdue: bool,
     /// A hint has caused an attempt.
     pub(crate) hinted: bool,
     /// An extension has shortened the lease.
@@ -30,6 +32,7 @@ pub(crate) struct StepOutcome {
 pub enum Coverage {
     Acquired,
     AcquiredLater,
+    AcquiredOverdue,
     NotAcquired,
     ExpiredWhileAcquiring,
     Cancelled,
@@ -59,6 +62,7 @@ impl StepOutcome {
         match covered {
             Coverage::DeletedAgain => self.deleted_again,
             Coverage::Shortened => self.shortened,
+            Coverage::AcquiredOverdue => self.acquired_overdue,
             Coverage::Hinted => self.hinted,
             Coverage::RenewedLate => self.replied_between_rounds && self.covers(Coverage::Renewed),
             Coverage::Repaired => self.repaired,
@@ -120,6 +124,7 @@ fn matches_event(event: &Event, covered: Coverage) -> bool {
         Coverage::NotReleased => matches!(event, Event::ReleaseFailed(_)),
         Coverage::DeletedAgain
         | Coverage::Shortened
+        | Coverage::AcquiredOverdue
         | Coverage::Hinted
         | Coverage::AcquiredBySecondStep
         | Coverage::TakenOver

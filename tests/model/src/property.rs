@@ -58,6 +58,6 @@ fn sometimes(covered: Coverage) -> Property<Setup> {
     each! {
         Acquired AcquiredLater NotAcquired ExpiredWhileAcquiring Cancelled NumbersDiffered FencingDisagreement Extended Shortened NotExtended
         Renewed NotRenewed LostExpired LostRefused LostClosed Released AlreadyExpired NotReleased DeletedAgain Hinted
-        AcquiredBySecondStep TakenOver Repaired RenewedLate
+        AcquiredBySecondStep TakenOver Repaired RenewedLate AcquiredOverdue
     }
 }

@@ -88,6 +88,8 @@ pub struct Plan {
     pub takes_over: bool,
     /// Whether its attempts are admitted at any time, or never. Otherwise they are admitted at once.
     pub waits_for_admission: bool,
+    /// Whether an attempt that only lacks replies stays open, and is repeated if its connection breaks.
+    pub stays_open: bool,
     /// Whether it waits in a line: it begins with a pause, may skip attempts, and gives a hinted one its full timeout.
     pub waits_in_line: bool,
     /// Whether its runtime may stop, which ends the lease or abandons it unused.
@@ -239,6 +241,9 @@ impl Setup {
         if !plan.takes_over {
             machine.require_admission();
         }
+        if plan.stays_open {
+            machine.keep_attempts_open(0);
+        }
         machine
     }
 
@@ -275,6 +280,7 @@ impl Plan {
             hands_over: false,
             takes_over: false,
             waits_for_admission: false,
+            stays_open: false,
             waits_in_line: false,
             stops: false,
             wall_clock: None,

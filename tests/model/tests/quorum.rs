@@ -65,6 +65,23 @@ fn contention_with_four_connections_behind() {
     );
 }
 
+/// An attempt stays open for two slow nodes, unless it meets the key of the other client.
+#[test]
+fn open_attempt() {
+    let holder = Plan {
+        attempts: 2,
+        stays_open: true,
+        ..Plan::once()
+    };
+    let coverage = [Coverage::AcquiredOverdue, Coverage::AcquiredLater];
+    let setup = Setup {
+        ttl: 10,
+        timeout: 1,
+        ..three(2, 2, holder, &coverage)
+    };
+    verify(&setup, 597_883);
+}
+
 #[test]
 fn second_attempt() {
     let holder = Plan {

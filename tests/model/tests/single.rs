@@ -567,6 +567,52 @@ fn late_renewals_and_late_timers() {
     verify(&setup, 14_401);
 }
 
+/// Returns a model in which an attempt may last three timeouts, which is a fifth of the ttl.
+fn with_open_attempts(horizon: u8, holder: Plan, others: &[Plan]) -> Setup {
+    let holder = Plan {
+        attempts: 3,
+        stays_open: true,
+        ..holder
+    };
+    Setup {
+        ttl: 15,
+        timeout: 1,
+        coverage: vec![Coverage::AcquiredOverdue, Coverage::AcquiredLater],
+        ..Setup::new(1, horizon, [&[holder], others].concat())
+    }
+}
+
+/// A yes arrives before the timeout of its attempt, while that stays open, or after its delete.
+#[test]
+fn open_attempts() {
+    verify(
+        &with_open_attempts(5, Plan::once(), &[Plan::once()]),
+        25_348,
+    );
+}
+
+/// The command on a dead connection may be executed after the repetition of its attempt.
+#[test]
+fn open_attempts_and_a_dead_connection() {
+    let mut setup = with_open_attempts(6, Plan::once(), &[]);
+    setup.faults.breaks = 1;
+    verify(&setup, 10_366);
+}
+
+#[test]
+fn open_attempts_and_late_timers() {
+    let holder = Plan {
+        time_limit: Some(5),
+        abandons: true,
+        ..Plan::once()
+    };
+    let setup = Setup {
+        timers: Timers::Late,
+        ..with_open_attempts(6, holder, &[])
+    };
+    verify(&setup, 5_639);
+}
+
 /// Attempts are admitted at any time, or never.
 #[test]
 fn admission() {

@@ -59,8 +59,8 @@ pub enum CauseKind {
     /// Fewer replicas than [`ConfigBuilder::replicas`](crate::ConfigBuilder::replicas) asks for
     /// have confirmed the command, or the server cannot tell. The detail says which.
     NotReplicated,
-    /// The connection was idle, and turned out to be dead when it was used again. An attempt to
-    /// acquire that fails for this reason is repeated once, within its operation timeout.
+    /// The connection was idle or silent, and turned out to be dead. An attempt to acquire that
+    /// fails for this reason is repeated once, within its own time.
     Stale,
 }
 

@@ -83,8 +83,8 @@ impl ConfigBuilder {
     /// Sets how long to wait for the replies to a command that is sent to all nodes, at least 1 ms.
     /// The default is `min(ttl / 5, 500 ms)`, and on etcd `min(ttl / 5, 2 s)`.
     ///
-    /// It includes connecting, and also bounds a release. If it is too short, late replies are lost
-    /// votes, and connections are replaced.
+    /// It includes connecting, and also bounds a release. If it is too short, calls with a single
+    /// attempt fail, and connections are replaced.
     pub const fn operation_timeout(mut self, timeout: Duration) -> Self {
         self.operation_timeout = Some(timeout);
         self

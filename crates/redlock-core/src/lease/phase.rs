@@ -56,10 +56,14 @@ pub(super) struct Acquiring {
     pub(super) stage: Stage,
     /// Why the last attempt failed.
     pub(super) failure: AttemptFailure,
-    /// The last attempt was repeated because a connection had died while it was idle.
+    /// The last attempt was repeated because a connection turned out to be dead.
     pub(super) was_stale: bool,
-    /// What was known before the last attempt, if that one has less than its operation timeout and
-    /// may end the wait.
+    /// When the current attempt was first found to be past its timeout, if attempts may stay open.
+    pub(super) overdue_since: Option<Instant>,
+    /// Set if an overdue attempt has left the last one less than its timeout.
+    pub(super) time_for_last_attempt: Option<Duration>,
+    /// What was known before the last attempt, if that one may lack the time for its replies, and
+    /// end the wait.
     pub(super) earlier: Option<Box<AttemptReport>>,
     /// How often the last attempt was repeated because the nodes gave different fencing numbers.
     pub(super) repetitions: u8,

@@ -278,6 +278,11 @@ impl Client {
         self.promises.driver.on_admission_required();
     }
 
+    pub(crate) fn keep_attempts_open(&mut self) {
+        self.set(|machine| machine.keep_attempts_open(0));
+        self.promises.driver.on_attempts_kept_open();
+    }
+
     pub(crate) fn admit(&mut self, now: Instant) {
         let waits = self.machine.awaits_admission();
         let (first, outputs) = self.input(now, waits, |machine| machine.admit(now));

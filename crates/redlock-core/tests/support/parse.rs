@@ -17,6 +17,7 @@ pub(crate) struct Settings {
     fencing: bool,
     shared_counter: bool,
     several_resources: bool,
+    spare_timeouts: Option<u8>,
     seed: u64,
     config: redlock_core::ConfigBuilder,
 }
@@ -64,6 +65,7 @@ impl Default for Settings {
             fencing: false,
             shared_counter: false,
             several_resources: false,
+            spare_timeouts: None,
             seed: 1,
             config: Config::builder().ttl(Duration::from_secs(10)),
         }
@@ -90,10 +92,11 @@ impl Settings {
             spec
         };
         let base = Token::from_bytes([7; Token::LEN]);
-        (
-            LeaseMachine::new(spec, base, self.seed),
-            Renderer::new(base),
-        )
+        let mut machine = LeaseMachine::new(spec, base, self.seed);
+        if let Some(spare_timeouts) = self.spare_timeouts {
+            machine.keep_attempts_open(spare_timeouts);
+        }
+        (machine, Renderer::new(base))
     }
 }
 
@@ -123,6 +126,7 @@ pub(crate) fn settings(line: &str, into: &mut Settings) -> Result<(), String> {
             "fencing" => into.fencing = true,
             "shared_counter" => into.shared_counter = true,
             "several_resources" => into.several_resources = true,
+            "keep_attempts_open" => into.spare_timeouts = Some(number(value)?),
             "seed" => into.seed = number(value)?,
             "ttl" | "retry_delay" | "drift" | "operation_timeout" | "auto_renew"
             | "renew_attempts" | "max_hold" | "hold_at_least" | "repair" | "fencing_by_clock" => {}

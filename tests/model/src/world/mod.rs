@@ -15,7 +15,7 @@ use redlock_core::{
 
 use crate::action::{Action, Request};
 use crate::coverage::StepOutcome;
-use crate::setup::{Clocks, Faults, Sabotage, Setup, Timers, base_token, instant};
+use crate::setup::{Clocks, Faults, Sabotage, Setup, Timers, base_token, instant, ticks};
 
 use client::Client;
 use connection::Connection;
@@ -282,6 +282,12 @@ impl World {
     /// Breaks a connection. All commands without a reply fail as unknown, and may still be executed.
     fn break_connection(&mut self, setup: &Setup, client: usize, node: usize) {
         self.faults_left.breaks -= 1;
+        let kind = if setup.plans[client].stays_open {
+            CauseKind::Stale
+        } else {
+            CauseKind::Disconnected
+        };
+
         let now = self.instant();
         for pending in std::mem::take(&mut self.connection_mut(setup, client, node).in_flight) {
             let id = pending.command.id;
@@ -290,7 +296,7 @@ impl World {
                     .leftovers
                     .push(pending);
             }
-            let broken = Err(Fault::Unknown(Cause::new(CauseKind::Disconnected)));
+            let broken = Err(Fault::Unknown(Cause::new(kind)));
             self.change(setup, client, |state| {
                 state.machine.handle_reply(now, id, broken);
             });
@@ -391,7 +397,15 @@ impl World {
             self.flaw = Some("a request has ended twice");
         }
         match &event {
-            Event::Acquired { fencing, .. } => {
+            Event::Acquired {
+                fencing,
+                valid_until,
+                ..
+            } => {
+                let validity_left = valid_until.saturating_since(self.instant());
+                self.outcome.acquired_overdue =
+                    validity_left + ticks(setup.timeout) < ticks(setup.ttl);
+
                 if let Some(flaw) = self.fencing_tokens.on_acquired(setup, client, *fencing) {
                     self.flaw = Some(flaw);
                 }

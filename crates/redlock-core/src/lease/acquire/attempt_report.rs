@@ -1,6 +1,6 @@
 //! Says why an attempt failed, also if it had too little time to find out.
 
-use crate::cause::CauseKind;
+use crate::cause::{CauseKind, Problem};
 use crate::error::{Obstacle, Outcome, QuorumError};
 
 /// Why an attempt failed.
@@ -90,7 +90,13 @@ impl AttemptReport {
 /// Whether the node has failed in another way than by running out of time, or of room for the
 /// commands of callers whose waits end together.
 fn has_failed(outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Fault(fault) if !matches!(fault.cause().kind(), CauseKind::Timeout | CauseKind::Overloaded))
+    let Outcome::Fault(fault) = outcome else {
+        return false;
+    };
+
+    let cause = fault.cause();
+    let is_late = cause.kind() == CauseKind::Timeout || cause.problem() == Problem::NoReply;
+    !is_late && cause.kind() != CauseKind::Overloaded
 }
 
 fn count(quorum: &QuorumError, matches: impl Fn(&Outcome) -> bool) -> usize {

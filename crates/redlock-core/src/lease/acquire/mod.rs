@@ -9,6 +9,7 @@
 mod admission;
 pub(super) mod attempt_report;
 mod hint;
+mod overdue;
 mod skip;
 mod stale;
 
@@ -123,6 +124,8 @@ impl LeaseMachine {
             stage: Stage::Attempting(Attempt::Scheduled),
             failure: AttemptFailure::NoQuorum,
             was_stale: false,
+            overdue_since: None,
+            time_for_last_attempt: None,
             earlier: None,
             repetitions: 0,
             final_attempt: false,
@@ -157,7 +160,9 @@ impl LeaseMachine {
             (Attempt::Hinted { end, .. }, _) => Some(end),
             // All attempts but the first must end with the patience.
             (Attempt::Scheduled, Patience::Until(end)) => Some(end),
-            (Attempt::Scheduled, Patience::Attempts(_)) => None,
+            (Attempt::Scheduled, Patience::Attempts(_)) => acquiring
+                .time_for_last_attempt
+                .map(|time| self.now.saturating_add(time)),
         };
 
         if attempt == Attempt::Scheduled {
@@ -169,6 +174,7 @@ impl LeaseMachine {
     /// Repeats the current attempt, in which the nodes gave different fencing numbers. Returns
     /// `false` if it must not be repeated.
     fn repeat_attempt(&mut self) -> bool {
+        let end_of_attempt = self.end_of_attempt();
         let Phase::Acquiring(acquiring) = &mut self.phase else {
             return false;
         };
@@ -177,7 +183,7 @@ impl LeaseMachine {
             // The first attempt may last longer than the patience, and so may its repetitions.
             (_, Patience::Until(end)) => Some(end.max(self.round.deadline)),
             // A repetition is part of its attempt, and shares its deadline.
-            (_, Patience::Attempts(_)) => Some(self.round.deadline),
+            (_, Patience::Attempts(_)) => Some(end_of_attempt),
         };
         if !acquiring.try_count_repetition(self.now, end) {
             return false;
@@ -201,7 +207,8 @@ impl LeaseMachine {
         // An attempt with too little time may learn nothing. If it may be the last one, keep what
         // is known so far for the error.
         let is_cut_short = end.is_some_and(|end| end < deadline) && self.may_be_last();
-        let earlier = is_cut_short.then(|| Box::new(self.final_report()));
+        let may_learn_nothing = is_cut_short || self.follows_late_refusal();
+        let earlier = may_learn_nothing.then(|| Box::new(self.final_report()));
 
         let Phase::Acquiring(acquiring) = &mut self.phase else {
             return;
@@ -279,10 +286,12 @@ impl LeaseMachine {
 
     /// Ends the current attempt if the replies so far, or its deadline, decide it.
     pub(super) fn decide_acquire(&mut self) {
+        self.review_deadline();
+
         match self.judge_attempt() {
             Verdict::Pending => {}
             Verdict::Failed => {
-                // If a connection had died while it was idle, the attempt is repeated once.
+                // If a connection turned out to be dead, the attempt is repeated once.
                 let was_repeated = self.repeat_if_stale();
                 if !was_repeated {
                     self.fail_attempt(AttemptFailure::NoQuorum);
@@ -338,6 +347,7 @@ impl LeaseMachine {
     fn pause_or_give_up(&mut self) {
         let now = self.now;
         let retry_delay = self.jittered(self.spec.config().retry_delay());
+        let retry_delay = self.use_up_attempts(retry_delay);
         let operation_timeout = self.spec.operation_timeout();
         let votes = Tally::of(&self.nodes).yes;
         let is_split_vote = 0 < votes && votes < self.spec.quorum();
@@ -478,10 +488,15 @@ impl LeaseMachine {
         self.has_time_limit()
             || matches!(
                 &self.phase,
-                Phase::Acquiring(Acquiring {
-                    repetitions: 1..,
-                    ..
-                })
+                Phase::Acquiring(
+                    Acquiring {
+                        repetitions: 1..,
+                        ..
+                    } | Acquiring {
+                        time_for_last_attempt: Some(_),
+                        ..
+                    }
+                )
             )
     }
 

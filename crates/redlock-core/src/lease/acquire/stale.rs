@@ -1,4 +1,4 @@
-//! Repeats an attempt that has failed because a connection had died while it was idle.
+//! Repeats an attempt that has failed because its connection turned out to be dead.
 
 use super::attempt_report::AttemptFailure;
 use crate::cause::CauseKind;
@@ -7,7 +7,7 @@ use crate::lease::nodes::{NodeState, VoteState};
 use crate::lease::phase::{MIN_PAUSE, Phase};
 
 impl LeaseMachine {
-    /// Repeats the failed attempt with the same deadline, and with a new token because the old one
+    /// Repeats the failed attempt within its own time, and with a new token because the old one
     /// may still arrive. Returns `false` if it has failed for another reason, has no time left, or
     /// was repeated before.
     pub(in crate::lease) fn repeat_if_stale(&mut self) -> bool {
@@ -15,7 +15,8 @@ impl LeaseMachine {
             VoteState::Fault(fault) => fault.cause().kind() == CauseKind::Stale,
             _ => false,
         };
-        let has_time = self.round.deadline.saturating_since(self.now) >= MIN_PAUSE;
+        let end = self.end_of_attempt();
+        let has_time = end.saturating_since(self.now) >= MIN_PAUSE;
         // If another client's keys alone prevent a quorum, a new connection changes nothing.
         let may_help = has_time && self.nodes.iter().any(is_stale) && !self.is_taken();
 
@@ -31,7 +32,7 @@ impl LeaseMachine {
         acquiring.failure = AttemptFailure::NoQuorum;
         let count_replies = false;
         self.start_cleanup(count_replies);
-        self.send_acquires(Some(self.round.deadline));
+        self.send_acquires(Some(end));
         true
     }
 }

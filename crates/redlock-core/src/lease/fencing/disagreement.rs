@@ -121,7 +121,7 @@ impl LeaseMachine {
         // The raises are queued as fenced acquires. For the commands in `step.ids`, the driver
         // sends the script that raises the counter in their place.
         let raise = Broadcast {
-            deadline: self.round.deadline,
+            deadline: self.round.deadline.min(self.operation_deadline()),
             kind: Kind::FencedAcquire,
             ..self.broadcast()
         };

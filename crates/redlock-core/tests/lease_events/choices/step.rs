@@ -92,12 +92,18 @@ impl Kind {
 
 /// Runs one step, and checks the world.
 pub(crate) fn run(world: &mut World, kind: Kind, bytes: &mut Bytes<'_>) {
-    let client = usize::from(bytes.byte()) % world.clients.len();
+    let choice = bytes.byte();
+    let client = usize::from(choice) % world.clients.len();
     match kind {
         Kind::Acquire => acquire(world, client, bytes, &Start::AtOnce),
         Kind::AcquireAfterPause => acquire(world, client, bytes, &Start::AfterPause),
         Kind::TakeOver => take_over(world, client),
-        Kind::RequireAdmission => world.clients[client].require_admission(),
+        Kind::RequireAdmission => {
+            world.clients[client].require_admission();
+            if choice >= 64 {
+                world.clients[client].keep_attempts_open();
+            }
+        }
         Kind::Admit => world.clients[client].admit(world.now),
         Kind::SkipAttempts => {
             let until = world.now.saturating_add(ms(u64::from(bytes.byte())));

@@ -60,13 +60,14 @@ impl Promises {
     }
 
     /// Returns the number of nodes that have refused the last attempt. A repetition has less time, so the machine adds
-    /// the refusals of the attempts that it repeats.
+    /// the refusals of the attempts that it repeats. So has an attempt after one that has stayed open.
     pub(super) fn nodes_that_refused(&self, sent: &SentLog) -> usize {
-        let tokens = self
-            .tokens
-            .iter()
-            .rev()
-            .take(1 + self.repeated_in_a_row as usize);
+        let since_open = self
+            .driver
+            .first_open_attempt()
+            .map_or(0, |it| self.attempts - it);
+        let earlier = self.repeated_in_a_row.max(since_open);
+        let tokens = self.tokens.iter().rev().take(1 + earlier as usize);
         let refusals = sent.all().iter().filter(|sent| {
             let intent = &sent.command.intent;
             intent.acquires()

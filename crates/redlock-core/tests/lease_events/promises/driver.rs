@@ -8,6 +8,9 @@ use super::Promises;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DriverInputs {
     requires_admission: bool,
+    keeps_attempts_open: bool,
+    /// The number of the first attempt of the current acquire that has stayed open.
+    first_open_attempt: Option<u32>,
     admission: Admission,
     began_with_pause: bool,
     skip_until: Instant,
@@ -33,9 +36,14 @@ impl DriverInputs {
         self.requires_admission = true;
     }
 
+    pub(crate) const fn on_attempts_kept_open(&mut self) {
+        self.keeps_attempts_open = true;
+    }
+
     pub(crate) fn on_acquire(&mut self, began_with_pause: bool) {
         *self = Self {
             requires_admission: self.requires_admission,
+            keeps_attempts_open: self.keeps_attempts_open,
             began_with_pause,
             has_skipped: began_with_pause,
             ..Self::default()
@@ -49,6 +57,10 @@ impl DriverInputs {
     /// Returns how many operation timeouts an acquire may take beyond its attempts or its time limit.
     pub(crate) fn further_timeouts(&self) -> u32 {
         u32::from(self.requires_admission) + u32::from(self.began_with_pause)
+    }
+
+    pub(super) const fn first_open_attempt(&self) -> Option<u32> {
+        self.first_open_attempt
     }
 
     pub(super) fn is_admitting(&self) -> bool {
@@ -76,6 +88,28 @@ impl Promises {
         self.driver.admission = Admission::Granted;
     }
 
+    /// Checks for how long an attempt waits beyond its timeout, and notes that it may use up others.
+    fn follow_open_attempt(&mut self, machine: &LeaseMachine) {
+        let config = self.settings.spec.config();
+        let timeout = config.operation_timeout();
+        let (Some(_), Some((deadline, TimerKind::OperationTimeout))) =
+            (self.acquiring, machine.next_timeout())
+        else {
+            return;
+        };
+
+        let length = deadline.saturating_since(self.attempt.started);
+        if length > timeout {
+            assert!(self.driver.keeps_attempts_open, "stays open unasked");
+            assert!(length <= 4 * timeout && length <= config.ttl().as_duration() / 5);
+            self.driver.first_open_attempt.get_or_insert(self.attempts);
+        }
+
+        // The repetition of an overdue attempt takes the time of later attempts too.
+        let may_be_overdue = length > timeout || self.repeated_in_a_row > 0;
+        self.driver.has_skipped |= self.driver.keeps_attempts_open && may_be_overdue;
+    }
+
     /// Records that the lease has ended, and that its keys need no delete.
     pub(crate) fn handed_over(&mut self) {
         self.valid_until = None;
@@ -90,6 +124,8 @@ impl Promises {
         machine: &LeaseMachine,
         has_handled_pause: bool,
     ) {
+        self.follow_open_attempt(machine);
+
         if machine.awaits_admission() {
             assert!(self.driver.requires_admission, "waits without a reason");
             if self.driver.admission == Admission::NotAwaited {

@@ -22,6 +22,8 @@ impl Promises {
                 );
                 assert_eq!((self.valid_until, *attempt), (None, self.attempts));
                 self.check_quorum(&self.attempt, sent);
+                let (_, deleted_at) = self.tokens.last().expect("an attempt");
+                assert_eq!(*deleted_at, 0, "acquired after its delete was sent");
                 let longest = self.max_valid_until(&self.attempt);
                 assert!(
                     self.now < longest,

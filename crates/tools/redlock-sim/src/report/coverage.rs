@@ -2,7 +2,7 @@
 
 use redlock_core::{
     Command, Event, ExtendError, Instant, Intent, LossReason, NotAcquired, NotAcquiredReason,
-    Override, ReleaseOutcome, Reply, Token,
+    Override, ReleaseOutcome, Reply, TimerKind, Token,
 };
 
 use crate::options::RESOURCES;
@@ -29,6 +29,10 @@ struct HandleHistory {
     end: Option<Instant>,
     /// A renewal has failed, and no command was sent since.
     has_failed_renewal: bool,
+    /// The deadline of the last acquire that was sent.
+    acquire_deadline: Instant,
+    /// The machine waits for replies beyond that deadline.
+    stays_open: bool,
     forgotten: u64,
     stale: u64,
     /// The token of the last attempt that a hint has caused.
@@ -61,6 +65,9 @@ impl CoverageCounter {
         summary: &mut Summary,
     ) {
         self.history[handle].has_failed_renewal = false;
+        if command.intent.acquires() {
+            self.history[handle].acquire_deadline = command.deadline;
+        }
         if let Intent::CompareAndDelete { token } = command.intent {
             let sent = &mut self.history[handle].deletes_sent;
             if sent.contains(&(server, token)) {
@@ -126,6 +133,10 @@ impl CoverageCounter {
         summary.count_many(Coverage::StaleReply, stats.stale_replies - record.stale);
         (record.forgotten, record.stale) = (stats.forgotten_cleanups, stats.stale_replies);
         record.end = machine.valid_until();
+        record.stays_open = matches!(
+            machine.next_timeout(),
+            Some((at, TimerKind::OperationTimeout)) if at > record.acquire_deadline
+        );
         if machine.is_settled() {
             record.deletes_sent.clear();
             record.deletes_done.clear();
@@ -150,6 +161,9 @@ impl CoverageCounter {
                 *holder = Some((handle, false));
                 let has_both = participants.keys(handle).len() > 1;
                 summary.count_many(Coverage::AcquiredBoth, u64::from(has_both));
+                if self.history[handle].stays_open {
+                    summary.count(Coverage::AcquiredOverdue);
+                }
                 if *attempt > 1 {
                     summary.count(Coverage::AcquiredLater);
                 }

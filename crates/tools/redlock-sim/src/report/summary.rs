@@ -119,6 +119,8 @@ pub enum Coverage {
     HintedAttempt,
     /// An attempt had to wait for its admission.
     AdmissionDelayed,
+    /// An attempt was won while it stayed open after its timeout.
+    AcquiredOverdue,
     /// An acquire was told to begin with a pause, and to skip attempts.
     LetOthersGoFirst,
     /// A lease ended because its runtime had stopped.
@@ -145,7 +147,7 @@ pub enum Coverage {
 
 impl Coverage {
     /// All situations.
-    pub const ALL: [Self; 68] = [
+    pub const ALL: [Self; 69] = [
         Self::Acquired,
         Self::AcquiredBoth,
         Self::AcquiredLater,
@@ -203,6 +205,7 @@ impl Coverage {
         Self::Hinted,
         Self::HintedAttempt,
         Self::AdmissionDelayed,
+        Self::AcquiredOverdue,
         Self::LetOthersGoFirst,
         Self::StoppedHolding,
         Self::RenewedLate,

@@ -1,4 +1,4 @@
-//! The inputs that only `redlock-driver` gives: admission, waiting in a line, and a runtime that stops.
+//! The inputs that only `redlock-driver` gives: admission, open attempts, waiting in a line, and a runtime that stops.
 
 use std::time::Duration;
 
@@ -26,12 +26,16 @@ impl World {
     ) -> Step {
         let pauses = self.driver_chance(200);
         let skips = self.driver_chance(200);
+        let stays_open = self.driver_chance(700);
         let skip_until = machine_time.saturating_add(Duration::from_nanos(self.options.ttl / 2));
         self.summary
             .count_many(Coverage::LetOthersGoFirst, u64::from(pauses && skips));
 
         let machine = self.with_wall_clock(handle, machine_time);
         machine.require_admission();
+        if stays_open {
+            machine.keep_attempts_open(0);
+        }
         let outcome = if pauses {
             machine.acquire_after_pause(machine_time, patience)
         } else {
