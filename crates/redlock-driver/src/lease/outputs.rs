@@ -13,7 +13,7 @@ use redlock_core::{
 };
 
 use super::inner::LeaseInner;
-use super::observe::overload::{explain_pause, is_overload};
+use super::observe::overload::is_overload;
 use super::observe::{lag, log};
 use super::parts::commands::LeaseCommand;
 use super::parts::completions::Operation;
@@ -184,11 +184,6 @@ impl<R: Runtime> LeaseInner<R> {
         woke_caller: &mut bool,
     ) -> LeaseGuard<'a> {
         let context = self.context();
-        if let Event::AcquireFailed(failure) = event
-            && state.was_paused()
-        {
-            explain_pause(failure);
-        }
         if let Event::AcquireFailed(failure) = event
             && is_overload(failure)
         {

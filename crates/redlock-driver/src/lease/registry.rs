@@ -1,11 +1,11 @@
 //! The state that the leases of a manager share, and the list of running leases.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use redlock_core::{Error, Event, LeaseSpec};
+use redlock_core::{Error, Event, Instant, LeaseSpec};
 
 use super::observe::histogram::Stopwatch;
 use super::observe::log::{self, LogScope};
@@ -30,9 +30,29 @@ pub(crate) struct Context<R> {
     pub(super) windows: Windows,
     read_windows: Windows,
     pub(super) overload: OverloadReporter,
+    /// Each node can replace a dead connection, so that attempts may stay open.
+    can_reconnect: bool,
+    /// Until then, even the last attempt of a call stays open.
+    awaits_replies_until: OnceLock<Instant>,
 }
 
 impl<R> Context<R> {
+    /// Returns for how many timeouts after its first the last attempt of a new call stays open, or
+    /// `None` if no attempt does.
+    #[inline]
+    pub(super) fn spare_timeouts(&self, now: Instant, timeout: Duration) -> Option<u8> {
+        let timeouts_left = match self.awaits_replies_until.get() {
+            Some(end) => end.saturating_since(now).div_duration_f64(timeout) as u8,
+            None => 0,
+        };
+        self.can_reconnect
+            .then_some(timeouts_left.saturating_sub(1))
+    }
+
+    pub(crate) fn await_replies_until(&self, end: Instant) {
+        self.awaits_replies_until.get_or_init(|| end);
+    }
+
     /// Fails in a forked child of the process that has used the nodes.
     pub(crate) fn check_process(&self) -> Result<(), Error> {
         if self.nodes.iter().any(Node::is_inherited) {
@@ -68,6 +88,7 @@ impl<R: Runtime> Context<R> {
         // A server that is out of memory refuses leases, but still hands out the items of a queue.
         // So the replies to claims say nothing about refusals, and their manager observes no nodes.
         let refusals = Refusals::new(if counters.is_of_claims { &[] } else { &nodes });
+        let can_reconnect = nodes.iter().all(|node| node.abilities().is_managed);
 
         Self {
             runtime,
@@ -81,6 +102,8 @@ impl<R: Runtime> Context<R> {
             windows: Windows::new(),
             read_windows: Windows::new(),
             overload: OverloadReporter::default(),
+            can_reconnect,
+            awaits_replies_until: OnceLock::new(),
         }
     }
 

@@ -459,10 +459,6 @@ impl LockedLease {
 
 /// The window of the manager.
 impl LockedLease {
-    pub(super) const fn was_paused(&self) -> bool {
-        self.admission.was_paused()
-    }
-
     /// Takes an attempt that has become due to the window, or removes one that has stopped waiting.
     #[inline]
     pub(super) fn update_admission<R>(
@@ -479,7 +475,7 @@ impl LockedLease {
 
     /// Sends the attempt if it has got room, and frees the room of one that has timed out.
     pub(super) fn on_window_timer(&mut self) {
-        self.admission.on_timeout(self.now, self.machine.token());
+        self.admission.on_timeout(self.now);
 
         if self
             .admission
@@ -571,6 +567,9 @@ impl LockedLease {
         request.is_repair =
             spec.config().repair() && request.role == Role::Acquire && !self.is_acquiring();
         request.is_abandoned = self.completions.is_abandoned();
+        if request.role != Role::Release {
+            request.further_timeouts = self.machine.further_timeouts();
+        }
 
         // Only the refusal of a plain acquire shows that the node needs no delete. One that refuses
         // an override or a repair may have our token all the same.

@@ -34,6 +34,8 @@ pub(crate) struct Request {
     pub(crate) id: CommandId,
     pub(crate) node: NodeId,
     pub(crate) deadline: Instant,
+    /// For how many timeouts after the deadline its attempt may stay open, once it is written.
+    pub(crate) further_timeouts: u8,
     pub(crate) kind: RequestKind,
     pub(crate) role: Role,
     /// An earlier acquire may have stored the token of this one.
@@ -170,6 +172,7 @@ impl Request {
             id,
             node,
             deadline,
+            further_timeouts: 0,
             kind: RequestKind::Lease,
             role,
             is_repair: false,
@@ -257,6 +260,7 @@ impl Request {
             id: CommandId::new(0),
             node: NodeId::new(0),
             deadline,
+            further_timeouts: 0,
             kind,
             role: Role::Other,
             is_repair: false,
@@ -402,6 +406,7 @@ impl Request {
             RequestKind::Lease | RequestKind::Probe => &description::DELETE,
         };
         Self {
+            further_timeouts: 0,
             kind: RequestKind::Probe,
             role: Role::Other,
             description,
@@ -410,6 +415,12 @@ impl Request {
             details: None,
             ..self.clone()
         }
+    }
+
+    /// Returns whether this is an acquire that can begin again with a new token. A repair stores
+    /// the token of a held lease, and a take-over uses up its ticket.
+    pub(crate) fn is_plain_acquire(&self) -> bool {
+        self.role == Role::Acquire && !self.is_repair && self.overridden().is_none()
     }
 
     /// Returns all keys, without the fencing counter.

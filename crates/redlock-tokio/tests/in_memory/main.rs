@@ -4,6 +4,7 @@ mod close;
 mod hand_over;
 mod health;
 mod holder;
+mod late_replies;
 mod lease;
 mod listener;
 mod lock_all;

@@ -239,6 +239,10 @@ impl<R: Runtime> Lock<R> {
     /// one attempt left, the caller stops waiting and asks the nodes. Between managers there is a
     /// line that works alike.
     ///
+    /// An attempt that only lacks replies waits for them, in place of the attempts that would follow
+    /// it: for four operation timeouts and a fifth of the ttl at most. The lease then has that much
+    /// less validity. This needs Redis nodes to which the manager opens the connections.
+    ///
     /// It takes at most `attempts * operation_timeout + (attempts - 1) * 1.5 * retry_delay`, plus a
     /// tenth of the operation timeout: 2.15 s by default. Behind other callers of its manager it
     /// can take one `retry_delay` more.

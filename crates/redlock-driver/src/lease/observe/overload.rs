@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use redlock_core::{Cause, CauseKind, Fault, Instant, NotAcquired, Outcome};
+use redlock_core::{CauseKind, Fault, Instant, NotAcquired, Outcome};
 use tracing::warn;
 
 use crate::log_target;
@@ -50,20 +50,6 @@ impl OverloadReporter {
             *warned_at = Some(now);
         }
         is_due
-    }
-}
-
-/// Turns a refusal during a pause into a timeout. The server is late, and this client may have only
-/// one call.
-pub(crate) fn explain_pause(failure: &mut NotAcquired) {
-    for report in &mut failure.quorum.nodes {
-        if is_overloaded(&report.outcome) {
-            let cause = Cause::described(
-                CauseKind::Timeout,
-                "not sent, because its last replies came too late",
-            );
-            report.outcome = Outcome::Fault(Fault::NotExecuted(cause));
-        }
     }
 }
 

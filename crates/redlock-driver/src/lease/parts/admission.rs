@@ -1,13 +1,11 @@
 //! Follows the attempts of a lease through the window of its manager.
 
-use std::hash::BuildHasher as _;
 use std::mem;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use foldhash::quality::FixedState;
-use redlock_core::{CommandId, Instant, Token, quorum};
+use redlock_core::{CommandId, Instant, quorum};
 
 use crate::lease::window::{SharedWindow, SlotEnd, WaitKey, WindowSlot, WindowWaiter};
 use crate::runtime::lock;
@@ -19,10 +17,8 @@ use crate::runtime::lock;
 #[derive(Default)]
 pub(crate) struct Admission {
     state: AdmissionState,
-    /// The attempt was in a pause when it last stopped waiting.
-    was_paused: bool,
-    /// The oldest attempt that has timed out, and may still get its replies.
-    overdue: Option<Box<OverdueAttempt>>,
+    /// Where and when an attempt has timed out, until the lease gets any reply.
+    timed_out: Option<(SharedWindow, Instant)>,
     /// The leases that have got room from this one. They are to be told outside the lock.
     admitted: Vec<Arc<dyn WindowWaiter>>,
 }
@@ -31,22 +27,12 @@ pub(crate) struct Admission {
 enum AdmissionState {
     #[default]
     Outside,
-    /// The attempt asks for room again at this time.
-    Paused(Instant),
     Waiting(SharedWindow, WaitKey),
     Inside(SharedWindow, WindowSlot, AwaitedReplies),
 }
 
-struct OverdueAttempt {
-    window: SharedWindow,
-    slot: WindowSlot,
-    awaited: AwaitedReplies,
-    /// The jitter of the pause that its replies may cause.
-    random: u64,
-}
-
 /// Counts the results of the commands of one attempt.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct AwaitedReplies {
     commands: Range<u64>,
     replies: usize,
@@ -55,14 +41,7 @@ struct AwaitedReplies {
 
 impl Admission {
     pub(crate) const fn is_waiting(&self) -> bool {
-        matches!(
-            self.state,
-            AdmissionState::Paused(_) | AdmissionState::Waiting(..)
-        )
-    }
-
-    pub(crate) const fn was_paused(&self) -> bool {
-        self.was_paused
+        matches!(self.state, AdmissionState::Waiting(..))
     }
 
     /// Enters the window with a new attempt, or else waits there. Returns whether it has entered.
@@ -75,14 +54,14 @@ impl Admission {
         shared: SharedWindow,
         waiter: impl FnOnce() -> (Instant, Arc<dyn WindowWaiter>),
     ) -> bool {
-        // The last attempt may have ended before its replies.
+        // The last attempt may have ended before its replies. If it keeps its room, the new one asks
+        // again when that is free.
+        if matches!(&self.state, AdmissionState::Inside(_, slot, _) if slot.is_prolonged()) {
+            return false;
+        }
         self.leave(now, SlotEnd::NoReply);
 
         let mut window = lock(&shared);
-        if let Some(until) = window.paused_until(now, timeout) {
-            self.state = AdmissionState::Paused(until);
-            return false;
-        }
         if let Some(slot) = window.try_enter(now, timeout) {
             drop(window);
             self.state = AdmissionState::Inside(shared, slot, AwaitedReplies::default());
@@ -101,13 +80,6 @@ impl Admission {
         let AdmissionState::Waiting(shared, key) = &self.state else {
             return false;
         };
-
-        let paused_until = lock(shared).paused_until(now, timeout);
-        if let Some(until) = paused_until {
-            self.leave(now, SlotEnd::NoReply);
-            self.state = AdmissionState::Paused(until);
-            return false;
-        }
 
         let Some(slot) = lock(shared).take_reserved(*key, now, timeout) else {
             return false;
@@ -128,19 +100,14 @@ impl Admission {
     /// Takes the result of any command of the lease, and leaves the window if it ends the attempt.
     #[inline]
     pub(crate) fn on_result(&mut self, now: Instant, id: CommandId, is_reply: bool) {
+        if is_reply && let Some((window, timed_out_at)) = self.timed_out.take() {
+            lock(&window).on_late_reply(timed_out_at);
+        }
+
         if let AdmissionState::Inside(_, _, awaited) = &mut self.state
             && let Some(end) = awaited.count(id, is_reply)
         {
             self.leave(now, end);
-        }
-
-        if let Some(overdue) = &mut self.overdue
-            && let Some(end) = overdue.awaited.count(id, is_reply)
-        {
-            if matches!(end, SlotEnd::Replied) {
-                lock(&overdue.window).on_late_reply(now, overdue.slot, overdue.random);
-            }
-            self.overdue = None;
         }
     }
 
@@ -149,34 +116,26 @@ impl Admission {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match &self.state {
             AdmissionState::Inside(_, slot, _) => Some(slot.deadline()),
-            AdmissionState::Paused(until) => Some(*until),
             AdmissionState::Outside | AdmissionState::Waiting(..) => None,
         }
     }
 
-    /// Ends a pause that is over, or leaves the window if the attempt has timed out.
-    pub(crate) fn on_timeout(&mut self, now: Instant, token: Token) {
-        if self.deadline().is_none_or(|deadline| now < deadline) {
-            return;
-        }
-
-        if let AdmissionState::Inside(window, slot, awaited) = &self.state
-            && self.overdue.is_none()
+    /// Leaves the window if the attempt has had no replies in time, even if it stays open.
+    pub(crate) fn on_timeout(&mut self, now: Instant) {
+        if let AdmissionState::Inside(window, slot, _) = &self.state
+            && now >= slot.deadline()
         {
-            self.overdue = Some(Box::new(OverdueAttempt {
-                window: Arc::clone(window),
-                slot: *slot,
-                awaited: awaited.clone(),
-                random: FixedState::default().hash_one(token),
-            }));
+            self.timed_out
+                .get_or_insert_with(|| (Arc::clone(window), now));
+            self.leave(now, SlotEnd::NoReply);
         }
-        self.leave(now, SlotEnd::NoReply);
     }
 
-    /// Tells the window if the caller has gone while its attempt waited.
+    /// Tells the window if the caller has gone while its attempt waited, as at the timeout of an
+    /// HTTP request.
     pub(crate) fn on_abandoned(&self, now: Instant, timeout: Duration) {
         if let AdmissionState::Waiting(shared, _) = &self.state {
-            lock(shared).on_caller_gone(now, timeout);
+            lock(shared).prefer_newest(now, timeout);
         }
     }
 
@@ -190,11 +149,10 @@ impl Admission {
 
     fn leave_window(&mut self, now: Instant, end: SlotEnd) {
         let state = mem::take(&mut self.state);
-        self.was_paused = matches!(state, AdmissionState::Paused(_));
 
         let mut window;
         match &state {
-            AdmissionState::Outside | AdmissionState::Paused(_) => return,
+            AdmissionState::Outside => return,
             AdmissionState::Waiting(shared, key) => {
                 window = lock(shared);
                 window.cancel(*key);

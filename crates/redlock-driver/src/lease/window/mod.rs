@@ -9,7 +9,6 @@
 //! `cargo xtask bench --only overload` measures the gain. To turn the window off, remove the call of
 //! `require_admission`.
 
-mod pause_rules;
 mod read_slot;
 mod rules;
 mod size_rules;

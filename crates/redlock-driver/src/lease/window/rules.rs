@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use redlock_core::Instant;
 
-use super::pause_rules::LateBackoff;
 use super::size_rules::{Sample, WindowSize};
 
 /// The attempts of a manager that are in flight to one server, and the leases `L` that wait.
@@ -13,7 +12,6 @@ use super::size_rules::{Sample, WindowSize};
 /// Each lease waits once at most, and no longer than its caller.
 pub(crate) struct AcquireWindow<L> {
     size: WindowSize,
-    backoff: LateBackoff,
     /// Includes the attempts that are admitted, and that their leases have not sent yet.
     in_flight: usize,
     waiting: BTreeMap<WaitKey, L>,
@@ -38,6 +36,7 @@ pub(crate) struct WindowSlot {
     sent_at: Instant,
     timeout: Duration,
     in_flight: usize,
+    is_prolonged: bool,
 }
 
 /// Why an attempt leaves the window.
@@ -53,19 +52,12 @@ impl<L> AcquireWindow<L> {
     pub(crate) const fn new() -> Self {
         Self {
             size: WindowSize::new(),
-            backoff: LateBackoff::new(),
             in_flight: 0,
             waiting: BTreeMap::new(),
             last_number: 0,
             admitted: 0,
             newest_first_until: Instant::EPOCH,
         }
-    }
-
-    /// Returns until when an attempt with this timeout must not ask for room.
-    #[inline]
-    pub(crate) fn paused_until(&self, now: Instant, timeout: Duration) -> Option<Instant> {
-        self.backoff.paused_until(now, timeout)
     }
 
     /// Admits an attempt with this timeout, unless it has to wait.
@@ -127,13 +119,13 @@ impl<L> AcquireWindow<L> {
             return None;
         }
 
-        self.postpone_opening(now, timeout);
+        self.size.postpone_opening(now, timeout);
         Some(self.slot(now, timeout))
     }
 
-    /// Notes that a caller has dropped its future while it waited, as at the timeout of an HTTP
-    /// request. The oldest calls would then be dropped before their replies, and none be served.
-    pub(crate) fn on_caller_gone(&mut self, now: Instant, timeout: Duration) {
+    /// Gives most of the room to the newest calls for a while, because the oldest would end before
+    /// their replies, and none be served.
+    pub(crate) fn prefer_newest(&mut self, now: Instant, timeout: Duration) {
         self.newest_first_until = now.saturating_add(timeout);
     }
 
@@ -150,37 +142,29 @@ impl<L> AcquireWindow<L> {
         let sample = slot.sample(now);
 
         match end {
-            // The reply was read before the timeout was judged, so this process was late.
-            SlotEnd::Replied if sample.took > slot.timeout => {}
-            SlotEnd::Replied => {
+            SlotEnd::Replied if sample.took <= slot.timeout => {
                 self.size.on_reply(now, sample, self.in_flight);
-                self.backoff.on_timely_reply();
             }
+            // The reply was read before the timeout was judged, so this process was late.
+            SlotEnd::Replied if now > slot.deadline() => {}
             // A transport may give up a little early, so that it can name the cause.
-            SlotEnd::NoReply if sample.took >= slot.timeout - slot.timeout / 8 => {
-                self.size.on_timeout(sample, self.in_flight);
-                self.postpone_opening(now, slot.timeout);
+            _ if sample.took >= slot.timeout - slot.timeout / 8 => {
+                self.size.on_timeout(now, sample, self.in_flight);
+                self.size.postpone_opening(now, slot.timeout);
+
+                // The oldest calls have no time left for a late reply.
+                self.prefer_newest(now, slot.timeout);
             }
             // While a node is down, callers gather. They must not all be sent when it is back.
-            SlotEnd::NoReply => self.postpone_opening(now, slot.timeout),
+            _ => self.size.postpone_opening(now, slot.timeout),
         }
 
         self.in_flight -= 1;
     }
 
-    /// Learns from the replies to an attempt that has left the window at its timeout.
-    pub(crate) fn on_late_reply(&mut self, now: Instant, slot: WindowSlot, random: u64) {
-        let pause = self.backoff.on_late_reply(now, slot.sent_at, random);
-        if pause.is_some() {
-            self.size.on_pause(slot.sample(now));
-            self.postpone_opening(now, slot.timeout);
-        }
-    }
-
-    /// Keeps the window from opening. A pause is no calm, because callers gather meanwhile.
-    fn postpone_opening(&mut self, now: Instant, timeout: Duration) {
-        let busy_until = self.paused_until(now, Duration::ZERO).unwrap_or(now);
-        self.size.postpone_opening(busy_until, timeout);
+    /// Notes a reply for a lease whose attempt has left the window at its timeout.
+    pub(crate) fn on_late_reply(&mut self, timed_out_at: Instant) {
+        self.size.on_late_reply(timed_out_at);
     }
 
     fn has_room(&self) -> bool {
@@ -192,6 +176,7 @@ impl<L> AcquireWindow<L> {
             sent_at: now,
             timeout,
             in_flight: self.in_flight,
+            is_prolonged: self.size.stays_late(),
         }
     }
 }
@@ -200,7 +185,18 @@ impl WindowSlot {
     /// Returns when the attempt leaves the window without its replies.
     #[inline]
     pub(crate) fn deadline(&self) -> Instant {
-        self.sent_at.saturating_add(self.timeout)
+        let timed_out_at = self.sent_at.saturating_add(self.timeout);
+        if self.is_prolonged {
+            timed_out_at.saturating_add(self.timeout)
+        } else {
+            timed_out_at
+        }
+    }
+
+    /// Returns whether the room is kept for a second timeout, unless the replies come. A server that
+    /// stays late may not manage even one attempt from each client in each timeout.
+    pub(crate) const fn is_prolonged(&self) -> bool {
+        self.is_prolonged
     }
 
     #[inline]

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use redlock_core::{Config, Instant};
+use redlock_core::Instant;
 
 use crate::request::MAX_WINDOW;
 
@@ -23,12 +23,14 @@ pub(super) struct WindowSize {
     last_reply: Option<Sample>,
     /// When the window opens again, unless a further attempt has to wait or fails.
     opens_at: Instant,
+    lateness: Lateness,
 }
 
 enum SizeState {
     /// Replies take about one round trip. The window admits a burst.
     Open,
-    /// Replies have become slower. The window grows only to what fits into the timeout.
+    /// Replies have become slower, or a few attempts keep timing out. The window grows only to what
+    /// fits into the timeout, until a reply is quick.
     Slowed,
     /// An attempt has timed out. Only a few are sent, until one gets its replies in time.
     Draining,
@@ -43,6 +45,15 @@ pub(super) struct Sample {
     pub(super) in_flight: usize,
     pub(super) took: Duration,
     pub(super) timeout: Duration,
+}
+
+/// For how long all replies have been late. A server that does not reply at all is not late.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lateness {
+    None,
+    Since(Instant),
+    /// For longer than [`MAX_SLOW_SPELL`].
+    Lasting,
 }
 
 /// The sums of the samples of one window. Single ones vary too much, because replies come in
@@ -63,6 +74,7 @@ impl WindowSize {
             slow_rounds: 0,
             last_reply: None,
             opens_at: Instant::EPOCH,
+            lateness: Lateness::None,
         }
     }
 
@@ -99,6 +111,7 @@ impl WindowSize {
     #[inline]
     pub(super) fn on_reply(&mut self, now: Instant, sample: Sample, in_flight: usize) {
         self.last_reply = Some(sample);
+        self.lateness = Lateness::None;
 
         // An attempt that is alone shows a new round trip, unless the server has a backlog.
         let is_alone = sample.in_flight == 1 && matches!(self.state, SizeState::Open);
@@ -132,24 +145,49 @@ impl WindowSize {
     }
 
     /// Learns from an attempt that has timed out, while `in_flight` had no replies.
-    pub(super) fn on_timeout(&mut self, sample: Sample, in_flight: usize) {
-        if sample.in_flight.max(in_flight) <= FEW_ATTEMPTS {
-            return;
-        }
-
-        self.shrink();
-    }
-
-    /// Learns from the late reply that has begun a pause.
-    pub(super) fn on_pause(&mut self, sample: Sample) {
-        let usual_timeout = match self.last_reply {
-            Some(reply) => reply.timeout,
-            None => Config::default().operation_timeout(),
+    pub(super) fn on_timeout(&mut self, now: Instant, sample: Sample, in_flight: usize) {
+        let has_lasted = |since| now.saturating_since(since) >= MAX_SLOW_SPELL;
+        self.lateness = match self.lateness {
+            // After a long calm, this timeout belongs to another fault.
+            _ if has_lasted(self.opens_at) => Lateness::None,
+            Lateness::Since(since) if has_lasted(since) => Lateness::Lasting,
+            unchanged => unchanged,
         };
 
-        // If only this lock's timeout is too short for the server, the others keep their room.
-        if sample.took >= usual_timeout {
+        let attempts = sample.in_flight.max(in_flight);
+        if attempts > FEW_ATTEMPTS {
             self.shrink();
+        }
+
+        // Even a few attempts of each client in a fleet can keep a server late.
+        match self.lateness {
+            // The window has grown too far since the last late replies.
+            Lateness::None if !matches!(self.state, SizeState::Open) => self.shrink(),
+            Lateness::Since(_) if attempts > FEW_ATTEMPTS / 2 => self.slow_down(DRAINING_SIZE),
+            Lateness::Lasting => self.slow_down(MIN_SIZE),
+            Lateness::None | Lateness::Since(_) => {}
+        }
+    }
+
+    /// Notes a reply for a lease whose attempt has timed out.
+    pub(super) fn on_late_reply(&mut self, timed_out_at: Instant) {
+        if self.lateness == Lateness::None {
+            self.lateness = Lateness::Since(timed_out_at);
+        }
+    }
+
+    /// Returns whether all replies have been late for longer than a slow spell lasts.
+    #[inline]
+    pub(super) const fn stays_late(&self) -> bool {
+        matches!(self.lateness, Lateness::Lasting)
+    }
+
+    /// Limits the window. The client may be alone at its server, so unless the window has shrunk
+    /// before, the next quick reply opens it.
+    const fn slow_down(&mut self, size: f64) {
+        self.size = self.size.min(size);
+        if matches!(self.state, SizeState::Open) {
+            self.state = SizeState::Slowed;
         }
     }
 
@@ -253,7 +291,7 @@ const DRAINING_SIZE: f64 = 2.0;
 const FEW_ATTEMPTS: usize = 8;
 
 /// The size of a window without a sign of overload. If the server cannot take such a burst, the
-/// acquires and their deletes are wasted once.
+/// acquires and their deletes are wasted once, and renewals wait behind them.
 const BURST: f64 = 1_024.0;
 
 const MAX_SIZE: f64 = MAX_WINDOW as f64;
@@ -261,6 +299,9 @@ const MAX_SIZE: f64 = MAX_WINDOW as f64;
 /// A CPU quota or a traffic shaper lets a short burst pass at full speed, so a quick reply justifies
 /// only this factor.
 const MAX_GROWTH: f64 = 3.0;
+
+/// After this long with nothing but late replies, attempts are sent one by one.
+const MAX_SLOW_SPELL: Duration = Duration::from_secs(10);
 
 /// After this many timeouts in which no attempt has waited or failed, an overload is over.
 const CALM_TIMEOUTS: u32 = 4;
@@ -281,7 +322,7 @@ mod tests {
     fn size_after_replies_in(millis: u64) -> usize {
         let mut size = WindowSize::new();
         size.on_reply(Instant::EPOCH, sample(1, 90), 1);
-        size.on_timeout(sample(20, 500), 20);
+        size.on_timeout(Instant::EPOCH, sample(20, 500), 20);
         size.on_reply(Instant::EPOCH, sample(1, millis), 1);
 
         for _ in 0..6 {

@@ -21,7 +21,7 @@ use super::connections::dialer::{DialNeed, Dialer};
 use super::connections::host_name::{HostTrust, MOVE_TIMEOUT, needs_token};
 use super::connections::idle::IdleTest;
 use super::connections::set::ConnectionSet;
-use super::connections::silence::SilenceLimit;
+use super::connections::silence::{DialTime, SilenceTimer};
 use super::health::HealthReporter;
 use super::jitter::Jitter;
 use super::kind::NodeKind;
@@ -52,9 +52,10 @@ use crate::request::{
 ///   request, which waits for it.
 /// - While a command has had no reply for the timeout of a new acquire or read, that is held back.
 ///   A failed attempt whose acquire was never written needs no release.
-/// - A connection that has not replied for the timeout of a request and the [`SilenceLimit`] is
-///   retired, and another one is opened. If it replies before the other is open, it is used again.
-///   After an I/O error a connection is closed. If a second one in a row breaks without any reply,
+/// - The [`SilenceTimer`] says when another connection is opened beside a silent one. If that
+///   replies before the other is open, it is used again. If the other replies first, its acquires
+///   fail as stale.
+/// - After an I/O error a connection is closed. If a second one in a row breaks without any reply,
 ///   or a third is silent, the node is down.
 /// - A release also goes to each retired connection on which its acquire is unanswered.
 /// - A release is sent again until its reply is final or its key must have expired. No other
@@ -70,7 +71,7 @@ pub(crate) struct NodeMachine<S> {
     host: HostTrust,
     dialer: Dialer,
     backoff: DialBackoff,
-    silence: SilenceLimit,
+    silence: SilenceTimer,
 
     ids: RequestIds,
     waiting: WaitingRequests<S>,
@@ -99,7 +100,7 @@ impl<S> NodeMachine<S> {
             host: HostTrust::default(),
             dialer: Dialer::new(),
             backoff: DialBackoff::default(),
-            silence: SilenceLimit::new(false),
+            silence: SilenceTimer::new(false),
             ids: kind.request_ids(),
             waiting: WaitingRequests::new(),
             releases: PendingReleases::new(kind.may_fail_over()),
@@ -113,7 +114,7 @@ impl<S> NodeMachine<S> {
 
     /// Sets whether the connections use TLS, whose handshakes a slow server is spared.
     pub(crate) fn with_tls(mut self, is_tls: bool) -> Self {
-        self.silence = SilenceLimit::new(is_tls);
+        self.silence = SilenceTimer::new(is_tls);
         self
     }
 
@@ -309,17 +310,13 @@ impl<S> NodeMachine<S> {
         if let Some(acquire) = self.waiting.take_held_acquire(&entry.request) {
             self.fail_held_back(now, acquire);
         }
-        match options.lease {
-            LeaseStage::NotAcquired if self.is_needless_cleanup(&entry.request) => {
-                return Err(Cause::described(
-                    CauseKind::Rejected,
-                    "its acquire was not sent",
-                ));
-            }
-            LeaseStage::Held(until) => self.silence.on_renewal(now, until),
-            LeaseStage::Other if entry.request.role == Role::Release => self.silence.on_release(),
-            LeaseStage::NotAcquired | LeaseStage::Other => {}
+        if options.lease == LeaseStage::NotAcquired && self.is_needless_cleanup(&entry.request) {
+            return Err(Cause::described(
+                CauseKind::Rejected,
+                "its acquire was not sent",
+            ));
         }
+        self.silence.on_request(now, &entry.request, options.lease);
 
         // A connection that the user supplies has timeouts of its own, so the machine starts none
         // for it. The exception is the script that completes or returns an item of a queue: its
@@ -426,18 +423,7 @@ impl<S> NodeMachine<S> {
         match self.phase {
             // A request that a fallback refuses is never written, so the connection stays idle.
             Phase::Up if self.host.refusal(request).is_some() => {}
-            Phase::Up if self.is_silent_again(now, request, options) => {
-                self.disconnect(now, LeaveReason::Stalled);
-
-                // This may be the last try of a lease, so it waits for the next connection.
-                if request.role == Role::Extend && self.phase.is_down() {
-                    self.connect(now);
-                }
-            }
-            Phase::Up if self.needs_idle_test(now) && !self.is_too_late_for_test(now, request) => {
-                self.begin_idle_test(now, request);
-            }
-            Phase::Up => self.mark_used(now),
+            Phase::Up => self.use_connection(now, request, options.lease),
             Phase::Idle | Phase::Down(_) if self.dialer.is_idle() => self.connect(now),
             // A dial, a test or a failover is under way already, or the node is closed.
             _ => {}
@@ -447,24 +433,34 @@ impl<S> NodeMachine<S> {
         if let Phase::TestingIdle(test) = &mut self.phase
             && let Some(connection) = self.connections.current_mut()
         {
-            test.on_request(request, options.urgent, connection);
+            let is_urgent = options.urgent || options.lease == LeaseStage::NotAcquired;
+            test.on_request(request, is_urgent, connection);
         }
     }
 
-    /// Returns whether the successor of a silent connection has been silent for long enough too,
-    /// and this request is worth another one.
+    /// Uses the current connection for a new request, or begins to replace it.
     #[inline]
-    fn is_silent_again(&self, now: Instant, request: &Request, options: SendOptions) -> bool {
-        if !self.silence.is_server_silent() {
-            return false;
-        }
-        let Some(since) = self.connections.current().and_then(Pipeline::silent_since) else {
-            return false;
+    fn use_connection(&mut self, now: Instant, request: &Request, lease: LeaseStage) {
+        let Some(connection) = self.connections.current_mut() else {
+            return;
         };
 
-        let is_cleanup = request.role == Role::Release && options.lease == LeaseStage::NotAcquired;
-        let timeout = request.deadline.saturating_since(now);
-        !is_cleanup && now.saturating_since(since) >= self.silence.at(now).max(timeout)
+        match self.silence.dial_time(now, connection, request, lease) {
+            DialTime::Now => {
+                self.disconnect(now, LeaveReason::Stalled);
+
+                // This may be the last try of a lease, so it waits for the next connection.
+                if request.role == Role::Extend && self.phase.is_down() {
+                    self.connect(now);
+                }
+            }
+            DialTime::AfterTest(delay) if self.waiting.is_empty() => {
+                connection.mark_untested();
+                self.phase = Phase::TestingIdle(IdleTest::new(now));
+                self.ensure_dial(now, delay);
+            }
+            DialTime::AfterTest(_) | DialTime::AfterTimeout => self.mark_used(now),
+        }
     }
 
     /// Returns the sink of a request that its caller does not wait for any more. If the request was
@@ -610,9 +606,9 @@ impl<S> NodeMachine<S> {
         self.finish_batch(now, batch, &mut replies);
 
         // Older connections that are still untested then count as dead, so their acquires fail.
-        if current_works {
-            let key_expiry = |acquire: &Request| self.releases.key_expiry(acquire);
-            self.connections.fail_untested(key_expiry, &mut self.out);
+        if current_works && !self.connections.retired().is_empty() {
+            let cause = Cause::new(CauseKind::Stale);
+            self.fail_untested(&cause, |entry| entry.can_begin_again(now));
         }
 
         match replies.broken() {
@@ -643,8 +639,12 @@ impl<S> NodeMachine<S> {
         let shows_health = self.is_managed_current(batch.generation);
 
         while let Some(connection) = self.connections.get_mut(batch.generation)
-            && let Some(ended) = connection.next_ended_try(replies, self.waiting.entries())
+            && let Some(mut ended) = connection.next_ended_try(replies, self.waiting.entries())
         {
+            if ended.is_copy_of_read() {
+                ended.set_sink(self.connections.cancel(ended.entry().id));
+            }
+
             if shows_health && let Ok(reply) = ended.reply() {
                 self.backoff.on_reply(&ended.entry().request, reply);
                 self.on_server_reply(now, reply);
@@ -835,6 +835,7 @@ impl<S> NodeMachine<S> {
 
         // This is read first, because `expire` clears the timeouts that have passed.
         let is_late = self.waiting.has_late_request(now) || self.connections.has_late_request(now);
+        self.connections.suspect_retired(now);
         for copy in self.connections.expire(now) {
             self.repeat_release(now, copy, LastTry::NoReply);
         }
@@ -842,17 +843,18 @@ impl<S> NodeMachine<S> {
         if is_replaceable && is_late {
             self.disconnect(now, LeaveReason::Stalled);
         }
+        self.connections.probe_for_untested(now, &mut self.out);
     }
 
     /// Lets the timeouts that have passed count from the start of the silence. If the server is only
     /// behind, another connection and copies of the releases would add to its work.
     fn extend_timeouts(&mut self, now: Instant) {
+        let at_least = self.silence.limit_after_timeout(now, &self.connections);
         let Some(connection) = self.connections.current_mut() else {
             return;
         };
         // If nothing has been written yet, this process is late and not the server.
         let silent_since = connection.silent_since().unwrap_or(now);
-        let at_least = self.silence.without_new_request(now);
 
         let had_late_request = self.waiting.has_late_request(now);
         for entry in connection.entries_mut().chain(self.waiting.entries_mut()) {
@@ -890,7 +892,7 @@ impl<S> NodeMachine<S> {
     /// Takes the node down if the test of its idle connection has failed.
     fn expire_idle_test(&mut self, now: Instant) {
         if let Some(cause) = self.phase.idle_test().and_then(|test| test.failure(now)) {
-            self.go_down(now, cause);
+            self.go_down_after_dial(now, cause);
         }
     }
 
@@ -1030,14 +1032,14 @@ impl<S> NodeMachine<S> {
                 self.out.wake_at(test.ends_at());
             }
             // There is no connection, or the idle one has not replied in time.
-            _ => self.go_down(now, self.host.explain(cause)),
+            _ => self.go_down_after_dial(now, self.host.explain(cause)),
         }
     }
 
     /// Plans the next dial to replace a fallback.
     fn redial_fallback(&mut self, now: Instant, cause: Cause) {
         // An unused fallback is closed, so that an idle node stops asking DNS.
-        if self.age.is_unused(now) {
+        if self.silence.is_unused(now) {
             self.go_down(now, cause);
             return;
         }
@@ -1088,7 +1090,8 @@ impl<S> NodeMachine<S> {
 
     /// Sets the time of the next dial, which takes the place of a running one.
     fn dial_at(&mut self, now: Instant, at: Instant) {
-        let need = if self.phase.is_down() && !self.releases.has_pending() {
+        let has_work = || self.releases.has_pending() || self.connections.has_open_attempt(now);
+        let need = if self.phase.is_down() && !has_work() {
             DialNeed::AfterRequest
         } else {
             DialNeed::Always
@@ -1145,10 +1148,14 @@ impl<S> NodeMachine<S> {
         let generation = self.connections.open(mode);
         self.close_finished();
 
-        // The last connection may be dead if it was under test, so its releases are sent again.
-        for copy in self.connections.race_untested() {
+        // If the last connection is untested, it may be dead, and the new one races with it.
+        for copy in self.connections.copy_untested_releases() {
             self.repeat_release(now, copy, LastTry::NoReply);
         }
+        if !self.host.is_fallback() {
+            self.connections.copy_untested_reads(now);
+        }
+        self.connections.probe_for_untested(now, &mut self.out);
 
         self.age.begin_lifetime(now, &self.host, &mut self.jitter);
         generation
@@ -1175,37 +1182,10 @@ impl<S> NodeMachine<S> {
     /// Notes a use of the current connection, and dials for its replacement if it is old.
     #[inline]
     fn mark_used(&mut self, now: Instant) {
-        self.age.on_use(now);
+        self.silence.on_use(now);
         if self.age.is_old(now) && self.dialer.is_idle() {
             self.dial_at(now, now);
         }
-    }
-
-    /// Returns whether the current connection has been idle for so long that it may be dead.
-    #[inline]
-    fn needs_idle_test(&self, now: Instant) -> bool {
-        self.age.needs_idle_test(now)
-            && self.waiting.is_empty()
-            && self.connections.current().is_some_and(|it| it.len() == 0)
-    }
-
-    /// Returns whether the server is so late that no other connection would be opened before the
-    /// deadline of this request. A probe would then only double its wait.
-    fn is_too_late_for_test(&self, now: Instant, request: &Request) -> bool {
-        let time_left = request.deadline.saturating_since(now);
-        !time_left.is_zero() && self.silence.at(now) >= time_left
-    }
-
-    /// Begins the test of the current connection, and plans a dial in case it does not reply.
-    fn begin_idle_test(&mut self, now: Instant, request: &Request) {
-        let Some(connection) = self.connections.current_mut() else {
-            return;
-        };
-        connection.mark_untested();
-        self.phase = Phase::TestingIdle(IdleTest::new(now));
-
-        let delay = IdleTest::dial_delay(now, request).max(self.silence.at(now));
-        self.ensure_dial(now, delay);
     }
 
     /// Uses the stalled connection again, because it has replied.
@@ -1217,12 +1197,11 @@ impl<S> NodeMachine<S> {
 
     /// Uses the kept connection in place of a fallback, because it has replied.
     fn revive_kept(&mut self, now: Instant, generation: u64) {
-        let Some(mut connection) = self.connections.take_retired(generation) else {
+        let Some(connection) = self.connections.take_retired(generation) else {
             return;
         };
         self.leave(now, LeaveReason::Replaced);
 
-        connection.mark_alive();
         self.host.on_restored();
         self.revive(now, connection);
 
@@ -1242,7 +1221,12 @@ impl<S> NodeMachine<S> {
     /// Closes a connection that has broken, and dials if requests depend on it.
     fn on_broken(&mut self, now: Instant, generation: u64, cause: Cause) {
         match self.connections.take_retired(generation) {
-            Some(retired) => self.close_connection(now, retired, &cause),
+            Some(retired) => {
+                self.close_connection(now, retired, &cause);
+
+                // Renewals may have waited beyond their deadlines for its reply.
+                self.wake_for_waiting();
+            }
             // It is not retired, so it is the current connection.
             None => self.disconnect(now, LeaveReason::Broken(cause)),
         }
@@ -1293,6 +1277,22 @@ impl<S> NodeMachine<S> {
         self.backoff.on_failure();
         let pause = self.backoff.draw_pause(&mut self.jitter);
         self.ensure_dial(now, pause);
+    }
+
+    /// Takes the node down because a dial has failed. That also ends the attempts that would stay
+    /// open on a silent connection.
+    fn go_down_after_dial(&mut self, now: Instant, cause: Cause) {
+        self.go_down(now, cause.clone());
+
+        if !cause.is_timeout() && self.connections.has_open_attempt(now) {
+            self.fail_untested(&cause, |entry| entry.stays_open(now));
+        }
+    }
+
+    fn fail_untested(&mut self, cause: &Cause, fails: impl Fn(&Entry<S>) -> bool) {
+        let key_expiry = |acquire: &Request| self.releases.key_expiry(acquire);
+        self.connections
+            .fail_untested(cause, fails, key_expiry, &mut self.out);
     }
 
     /// Closes the connections if the host name has left their server, because other clients do not

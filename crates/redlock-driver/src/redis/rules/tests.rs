@@ -157,11 +157,15 @@ impl World {
             (true, 1) => delayed_release(token, deadline, self.now + 700),
             (true, _) => delete(token, deadline),
         };
-        let request = if token.is_multiple_of(7) {
+        let mut request = if token.is_multiple_of(7) {
             on_two_keys(&request)
         } else {
             request
         };
+        if request.role == Role::Acquire && token.is_multiple_of(2) {
+            request.further_timeouts = 3;
+        }
+
         let name = (request.role as u8, token);
         if self.sent.insert(name) {
             let options = SendOptions {
@@ -333,8 +337,11 @@ impl World {
         assert!(self.machine.next_timeout().is_none_or(|at| at > self.now()));
         let is_up = self.machine.phase().is_up();
         let waiting = self.machine.waiting().entries();
-        // A renewal waits on for a connection that may only be slow.
-        let waiting = waiting.iter().filter(|it| it.request.role != Role::Extend);
+        // A renewal waits on only for a connection that has stalled or is being tested.
+        let keeps_renewals = !is_up && self.machine.connections().late().is_some();
+        let waiting = waiting
+            .iter()
+            .filter(|it| !(keeps_renewals && it.request.role == Role::Extend));
         let ends = waiting.map(|entry| match entry.timeout {
             Some(timeout) if is_up => timeout,
             _ => entry.request.deadline,

@@ -1,4 +1,4 @@
-//! Decides when the current connection is too old, or has been idle for too long.
+//! Decides when the current connection is too old.
 
 use std::time::Duration;
 
@@ -7,10 +7,8 @@ use redlock_core::Instant;
 use super::host_name::HostTrust;
 use crate::redis::rules::jitter::Jitter;
 
-/// The times of the current connection. Until the first one is opened, both have passed.
+/// The lifetime of the current connection. Until the first one is opened, it has passed.
 pub(crate) struct ConnectionAge {
-    /// From when the connection needs a test. It never gets earlier.
-    idle_at: Instant,
     /// From when the connection is to be replaced.
     replace_at: Instant,
 }
@@ -18,7 +16,6 @@ pub(crate) struct ConnectionAge {
 impl ConnectionAge {
     pub(crate) const fn new() -> Self {
         Self {
-            idle_at: Instant::EPOCH,
             replace_at: Instant::EPOCH,
         }
     }
@@ -36,32 +33,12 @@ impl ConnectionAge {
         };
     }
 
-    #[inline]
-    pub(crate) fn on_use(&mut self, now: Instant) {
-        self.idle_at = self.idle_at.max(now.saturating_add(MAX_IDLE));
-    }
-
     /// Returns whether the connection is to be replaced.
     #[inline]
     pub(crate) fn is_old(&self, now: Instant) -> bool {
         now >= self.replace_at
     }
-
-    /// Returns whether a device on the way may have dropped the connection since its last use.
-    #[inline]
-    pub(crate) fn needs_idle_test(&self, now: Instant) -> bool {
-        now >= self.idle_at
-    }
-
-    /// Returns whether the connection has been idle for a whole lifetime.
-    pub(crate) fn is_unused(&self, now: Instant) -> bool {
-        now >= self.idle_at.saturating_add(MAX_LIFETIME)
-    }
 }
-
-/// How long a connection may be idle without a test. Load balancers, firewalls and NAT drop
-/// connections that carry nothing: most after minutes, some after seconds.
-const MAX_IDLE: Duration = Duration::from_secs(1);
 
 /// A connection in use is replaced after this time at most, because its address may lead to another
 /// server by then, and its credentials may expire.
@@ -77,18 +54,6 @@ mod tests {
     use super::*;
     use crate::redis::connect::Resolved;
     use crate::redis::rules::testing::at;
-
-    #[test]
-    fn connection_needs_a_test_a_second_after_its_latest_use() {
-        let mut age = ConnectionAge::new();
-        age.on_use(at(500));
-        age.on_use(at(400));
-
-        assert!(!age.needs_idle_test(at(1_499)));
-        assert!(age.needs_idle_test(at(1_500)));
-        assert!(!age.is_unused(at(31_499)));
-        assert!(age.is_unused(at(31_500)));
-    }
 
     #[test]
     fn connection_is_old_after_its_lifetime_and_a_fallback_at_once() {

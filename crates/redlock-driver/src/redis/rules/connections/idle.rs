@@ -1,18 +1,12 @@
-//! Tests a connection that was idle. It may be slow, or a device on the way may have dropped it
-//! without closing it. So it is given up only when another one is open before it has replied.
+//! Decides which requests are written on a connection that was idle, before it has replied. A device
+//! on the way may have dropped it without closing it.
 //!
-//! If its first reply takes long, another connection is opened. Requests that can go on there are
-//! written at once:
-//!
-//! - An acquire fails as stale when the new connection has replied first. Its lease repeats it with
-//!   a new token.
-//! - The release of a dropped lease is copied to the new connection.
+//! Requests that can go on with another connection are written at once: acquires, reads, and the
+//! releases whose result no caller needs.
 //!
 //! Other requests wait for the reply to a *probe*, a command that changes nothing. A second release
 //! could not tell whether the lease was lost, an extension with an unknown result would limit the
 //! ttl of all later ones, and a take-over or a script of a queue would find its own work done.
-
-use std::time::Duration;
 
 use redlock_core::{Cause, Instant};
 
@@ -38,14 +32,8 @@ impl IdleTest {
         }
     }
 
-    /// Returns how long the reply to the first request may take until another connection is opened.
-    pub(crate) fn dial_delay(now: Instant, request: &Request) -> Duration {
-        let time_left = request.deadline.saturating_since(now);
-        (time_left / 4).min(MAX_DIAL_DELAY)
-    }
-
     /// Queues a probe if this request must not be written before the end of the test. `is_urgent`
-    /// is true for the release of a dropped lease.
+    /// is true for the release of a dropped lease or of a failed attempt.
     pub(crate) fn on_request<S>(
         &mut self,
         request: &Request,
@@ -53,11 +41,10 @@ impl IdleTest {
         connection: &mut Pipeline<S>,
     ) {
         let may_go_untested = match request.role {
-            // Only a plain acquire can begin again with a new token. A repair stores the token of a
-            // held lease. An overridden acquire takes over a lease or raises its fencing counter.
-            Role::Acquire => !request.is_repair && request.overridden().is_none(),
+            Role::Acquire => request.is_plain_acquire(),
             Role::Release => is_urgent,
-            Role::Extend | Role::Other => false,
+            Role::Extend => false,
+            Role::Other => request.is_read(),
         };
 
         if !may_go_untested && !self.has_probe {
@@ -93,10 +80,6 @@ impl IdleTest {
         self.dial_failure.clone()
     }
 }
-
-/// How long the first reply may take before another connection is opened. A round trip to most
-/// servers is shorter.
-const MAX_DIAL_DELAY: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests {

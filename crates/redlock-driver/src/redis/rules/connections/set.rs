@@ -6,19 +6,20 @@
 //!   taken its place. It is used again if it replies.
 //! - The *kept* one is a retired connection that [`HostTrust`] prefers to the current one.
 //!
-//! A connection that was idle is *untested* until it replies. It is *stale*, and probably dead, if
-//! a newer one replies first. A release is *open* if it must be repeated when its try fails.
+//! A connection that was idle or has stalled is *untested* until it replies. It is *stale*, and
+//! probably dead, if a newer one replies first. A release is *open* if it must be repeated when its
+//! try fails.
 
 use std::collections::VecDeque;
 use std::mem;
 
-use redlock_core::Instant;
+use redlock_core::{Cause, Instant};
 
 use super::host_name::HostTrust;
 use crate::redis::codec::Capabilities;
 use crate::redis::rules::outbox::{LeaveReason, Outbox, Output};
 use crate::redis::rules::pipeline::{Batch, Entry, Liveness, Mode, Pipeline, PipelineOptions};
-use crate::request::{Request, RequestId, Role};
+use crate::request::{Request, RequestId};
 
 /// The open connections of a node.
 ///
@@ -74,9 +75,12 @@ impl<S> ConnectionSet<S> {
 
     /// Takes out the current connection. The next one begins with what it knows of the server.
     pub(crate) fn take_current(&mut self, reason: &LeaveReason) -> Option<Pipeline<S>> {
-        let connection = self.current.take()?;
-        let is_silent =
-            *reason == LeaveReason::Stalled || connection.liveness() == Liveness::Untested;
+        let mut connection = self.current.take()?;
+        if *reason == LeaveReason::Stalled {
+            connection.mark_untested();
+        }
+
+        let is_silent = connection.liveness() == Liveness::Untested;
         self.capabilities = match reason {
             LeaveReason::Broken(_) => connection.capabilities().for_next_connection(),
             // The texts of scripts would more than double what a server gets that is behind.
@@ -108,17 +112,15 @@ impl<S> ConnectionSet<S> {
             // The one that was just retired still works and is about to reply, so it is spared.
             candidates.next_back();
         }
-        let mut candidates = candidates.filter(|it| !host.keeps(it.generation()));
+        let candidates = candidates.filter(|it| !host.keeps(it.generation()));
 
         // A stale connection goes first, then one without unanswered acquires: a connection with
-        // such an acquire is needed to send the release behind it.
-        let stale = candidates
-            .clone()
-            .find(|it| it.liveness() == Liveness::Stale);
-        let without_acquires = candidates.clone().find(|it| it.acquiring().is_empty());
-        let oldest = candidates.next();
-
-        let least_needed = stale.or(without_acquires).or(oldest)?;
+        // such an acquire is needed to send the release behind it. Among equals, the oldest goes.
+        let least_needed = candidates.min_by_key(|it| {
+            let may_reply = it.liveness() != Liveness::Stale;
+            let has_acquires = !it.acquiring().is_empty();
+            (may_reply, has_acquires)
+        })?;
         self.take_retired(least_needed.generation())
     }
 
@@ -297,43 +299,85 @@ impl<S> ConnectionSet<S> {
         }
         copies
     }
+}
 
-    /// Lets a new connection race with the retired ones that were idle and have not replied since.
-    /// Returns a copy of each of their releases that a caller waits for, to be sent again.
-    ///
-    /// If callers wait for acquires there, the new connection gets a probe. Only its reply shows
-    /// that the old ones are dead, because a slow server accepts connections too.
-    pub(crate) fn race_untested(&mut self) -> Vec<Entry<S>> {
-        let mut copies = Vec::new();
-        let mut probe = None;
-
-        let entries = self.untested_mut().flat_map(Pipeline::entries_mut);
-        let with_caller = entries.filter(|entry| entry.sink.is_some());
-        for entry in with_caller {
-            if entry.is_open_release() {
-                copies.push(entry.copy_after_timeout());
-            } else if entry.request.role == Role::Acquire && probe.is_none() {
-                probe = Some(Entry::probe_for(&entry.request));
-            }
-        }
-
-        if let Some(probe) = probe
-            && let Some(connection) = &mut self.current
-        {
-            connection.push(probe);
-        }
-        copies
+/// The race between the current connection and the untested ones.
+impl<S> ConnectionSet<S> {
+    /// Returns whether an attempt waits on any connection, and will not end with its timeout.
+    pub(crate) fn has_open_attempt(&self, now: Instant) -> bool {
+        self.entries().any(|entry| entry.stays_open(now))
     }
 
-    /// Fails the acquires on the untested connections, because the current one has replied first.
-    /// `key_expiry` returns when the key of such an acquire must have expired.
+    /// Marks the retired connections as untested on which an open attempt is late. One that was
+    /// replaced for its age may have died just before.
+    pub(crate) fn suspect_retired(&mut self, now: Instant) {
+        for connection in &mut self.retired {
+            let is_overdue = |entry: &Entry<S>| entry.is_late(now) && entry.stays_open(now);
+            if connection.entries().any(is_overdue) {
+                connection.mark_untested();
+            }
+        }
+    }
+
+    /// Returns a copy of each awaited release that was written untested, to be sent again.
+    pub(crate) fn copy_untested_releases(&mut self) -> Vec<Entry<S>> {
+        self.untested_mut()
+            .flat_map(Pipeline::entries_mut)
+            .filter(|it| it.written_untested && it.sink.is_some() && it.is_open_release())
+            .map(Entry::copy_after_timeout)
+            .collect()
+    }
+
+    /// Copies the reads on the untested connections to the current one. The caller of each gets the
+    /// reply that comes first.
+    pub(crate) fn copy_untested_reads(&mut self, now: Instant) {
+        let Some(current) = &mut self.current else {
+            return;
+        };
+
+        for entry in untested_entries(&self.retired) {
+            if entry.request.is_read() && entry.is_awaited(now) {
+                let mut copy = Entry::new(entry.id, entry.request.clone(), None);
+                copy.reply_timeout = entry.reply_timeout;
+                copy.timeout = Some(now.saturating_add(entry.reply_timeout));
+                current.push(copy);
+            }
+        }
+    }
+
+    /// Gives the current connection a probe if attempts wait on untested ones, and it has nothing
+    /// else to reply to. Only a reply shows that those are dead: a slow server accepts connections.
+    pub(crate) fn probe_for_untested(&mut self, now: Instant, out: &mut Outbox<S>) {
+        let Some(current) = self.current.as_mut().filter(|it| it.len() == 0) else {
+            return;
+        };
+        let attempts = untested_entries(&self.retired).filter(|it| it.can_begin_again(now));
+        let Some(last) = attempts.max_by_key(|it| it.awaited_until()) else {
+            return;
+        };
+
+        let mut probe = Entry::probe_for(&last.request);
+        if last.stays_open(now) {
+            // This connection may be dead too, and no further attempt would show that.
+            let timeout = now.saturating_add(last.reply_timeout);
+            probe.reply_timeout = last.reply_timeout;
+            probe.timeout = Some(timeout);
+            out.wake_at(timeout);
+        }
+        current.push(probe);
+    }
+
+    /// Takes the untested connections for dead, and fails the attempts there for which `fails` is
+    /// true. `key_expiry` returns when the key of such an attempt must have expired.
     pub(crate) fn fail_untested(
         &mut self,
+        cause: &Cause,
+        fails: impl Fn(&Entry<S>) -> bool,
         key_expiry: impl Fn(&Request) -> Instant,
         out: &mut Outbox<S>,
     ) {
         for connection in self.untested_mut() {
-            for ended in connection.mark_stale(&key_expiry) {
+            for ended in connection.mark_stale(cause, &fails, &key_expiry) {
                 out.deliver(ended);
             }
             for timeout in connection.entries().filter_map(|entry| entry.timeout) {
@@ -348,12 +392,19 @@ impl<S> ConnectionSet<S> {
     }
 }
 
+fn untested_entries<S>(retired: &[Pipeline<S>]) -> impl Iterator<Item = &Entry<S>> {
+    retired
+        .iter()
+        .filter(|it| it.liveness() == Liveness::Untested)
+        .flat_map(Pipeline::entries)
+}
+
 /// How many replaced connections stay open for missing replies.
 pub(crate) const MAX_RETIRED: usize = 4;
 
 #[cfg(test)]
 mod tests {
-    use redlock_core::{Cause, CauseKind, Fault};
+    use redlock_core::{CauseKind, Fault};
 
     use super::*;
     use crate::redis::rules::testing::{at, entry, outputs, results};
@@ -416,15 +467,16 @@ mod tests {
     #[test]
     fn untested_connections_pass_on_their_releases_and_fail_their_acquires() {
         let mut all = retired_with([set(1, 1), delete(2, 1)]);
-        all.retired_mut().for_each(Pipeline::mark_untested);
+        let out = &mut Outbox::new();
         all.open(Mode::Batches);
 
-        assert_eq!(all.race_untested().len(), 1);
+        assert_eq!(all.copy_untested_releases().len(), 1);
+        all.probe_for_untested(at(0), out);
         assert_eq!(all.current().unwrap().len(), 1, "the probe");
 
-        let out = &mut Outbox::new();
-        all.fail_untested(|_| at(70), out);
-        let stale = Fault::Unknown(Cause::new(CauseKind::Stale));
+        let cause = Cause::new(CauseKind::Stale);
+        all.fail_untested(&cause, |it| it.can_begin_again(at(0)), |_| at(70), out);
+        let stale = Fault::Unknown(cause);
         assert_eq!(results(out), [Err(stale)]);
         assert_eq!(out.timeout(), Some(at(70)));
     }

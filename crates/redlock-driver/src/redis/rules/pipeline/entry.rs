@@ -31,7 +31,7 @@ pub(crate) struct Entry<S> {
     pub(crate) asking: bool,
     /// How many redirects of a cluster it has followed without a pause.
     pub(crate) redirects: u8,
-    /// It was written on a connection that was idle and not tested.
+    /// It was written on a connection that was idle and not tested, or stays open on a silent one.
     pub(crate) written_untested: bool,
     /// Chosen when the request is first written on a connection.
     pub(super) syntax: Option<SyntaxNegotiation>,
@@ -135,6 +135,29 @@ impl<S> Entry<S> {
     /// Returns whether its timeout has passed.
     pub(crate) fn is_late(&self, now: Instant) -> bool {
         self.timeout.is_some_and(|timeout| now >= timeout)
+    }
+
+    /// Returns until when a reply may count for its call. That is after the deadline if its attempt
+    /// stays open.
+    pub(crate) fn awaited_until(&self) -> Instant {
+        let timeouts = self.request.further_timeouts.into();
+        let overtime = self.reply_timeout.saturating_mul(timeouts);
+        self.request.deadline.saturating_add(overtime)
+    }
+
+    /// Returns whether it belongs to an attempt that does not end with its timeout, and so depends
+    /// on the node to find a dead connection.
+    pub(crate) fn stays_open(&self, now: Instant) -> bool {
+        self.request.further_timeouts > 0 && self.is_awaited(now)
+    }
+
+    /// Returns whether its lease would begin again with a new token if its connection were dead.
+    pub(crate) fn can_begin_again(&self, now: Instant) -> bool {
+        self.stays_open(now) || (self.request.is_plain_acquire() && self.is_awaited(now))
+    }
+
+    pub(crate) fn is_awaited(&self, now: Instant) -> bool {
+        self.sink.is_some() && now < self.awaited_until()
     }
 
     /// If its timeout has passed, lets it count from the start of the server's silence instead, and
@@ -302,12 +325,23 @@ impl<S> EndedTry<S> {
             return false;
         }
 
-        // Another try does no harm if this one was not sent. Nor does it for a delayed release,
-        // which lets its key expire at a set time, and so has the same result twice.
+        // Another try does no harm if this one was not sent. Nor does it for a read, or for a
+        // delayed release, which lets its key expire at a set time.
         let is_unsent = matches!(fault, Fault::NotExecuted(_));
-        let is_harmless = is_unsent || self.entry.request.delayed().is_some();
+        let request = &self.entry.request;
+        let is_harmless = is_unsent || request.is_read() || request.delayed().is_some();
 
         is_harmless && self.entry.sink.is_some() && self.entry.is_first_try()
+    }
+
+    /// Returns whether this is the reply to a read that may have a caller on another connection.
+    #[inline]
+    pub(crate) fn is_copy_of_read(&self) -> bool {
+        self.entry.sink.is_none() && self.entry.request.is_read() && self.reply.is_ok()
+    }
+
+    pub(crate) fn set_sink(&mut self, sink: Option<S>) {
+        self.entry.sink = sink;
     }
 
     /// Drops the result, and returns the sink of the caller.
@@ -363,8 +397,8 @@ impl<S> EndedTry<S> {
             self.apply_doubt(*doubt);
         }
 
-        // If an idle connection turns out to be dead, its acquire fails as stale, so that the lease
-        // repeats it with a new token.
+        // If a connection turns out to be dead after it was idle or silent, its acquire fails as
+        // stale, so that the lease repeats it with a new token.
         let is_untested_acquire =
             self.entry.written_untested && self.entry.request.role == Role::Acquire;
         if is_untested_acquire

@@ -19,7 +19,7 @@ mod replicas;
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
 
-use redlock_core::{Cause, CauseKind, Fault, Instant, Reply, Token};
+use redlock_core::{Cause, Fault, Instant, Reply, Token};
 
 use self::batch::BatchSize;
 pub(crate) use self::batch::{Batch, BatchId, CallResult, MAX_BATCH, Mode};
@@ -82,9 +82,9 @@ pub(crate) struct PipelineOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Liveness {
     Alive,
-    /// It was idle, and has not replied since.
+    /// It was idle or has missed a timeout, and has not replied since.
     Untested,
-    /// A connection that was opened later has replied first.
+    /// A connection that was opened later has replied first, or was refused.
     Stale,
 }
 
@@ -463,25 +463,24 @@ impl<S> Pipeline<S> {
         written.chain(unwritten)
     }
 
-    /// Fails the acquires of an untested connection for their callers.
+    /// Fails the attempts on an untested connection for their callers, if `fails` is true for them.
     ///
     /// They may still reach the server. So their entries stay, and keep the connection open for
     /// their releases, each up to the time that `keep_until` returns.
     pub(crate) fn mark_stale(
         &mut self,
+        cause: &Cause,
+        fails: impl Fn(&Entry<S>) -> bool,
         keep_until: impl Fn(&Request) -> Instant,
     ) -> Vec<EndedTry<S>> {
         self.liveness = Liveness::Stale;
 
         let mut ended_tries = Vec::new();
-        for entry in self.entries_mut() {
-            if entry.request.role != Role::Acquire || entry.sink.is_none() {
-                continue;
-            }
+        for entry in self.entries_mut().filter(|entry| fails(entry)) {
             entry.timeout = Some(keep_until(&entry.request));
 
             let for_caller = Entry::new(entry.id, entry.request.clone(), entry.sink.take());
-            ended_tries.push(for_caller.end_try(Err(Fault::Unknown(Cause::new(CauseKind::Stale)))));
+            ended_tries.push(for_caller.end_try(Err(Fault::Unknown(cause.clone()))));
         }
         ended_tries
     }
@@ -502,15 +501,16 @@ impl<S> Pipeline<S> {
     /// Takes new requests again.
     pub(crate) fn revive(&mut self) {
         self.mode = Mode::Batches;
+        self.liveness = Liveness::Alive;
         self.acquiring.clear();
     }
 
-    pub(crate) const fn mark_untested(&mut self) {
+    pub(crate) fn mark_untested(&mut self) {
         self.liveness = Liveness::Untested;
-    }
 
-    pub(crate) const fn mark_alive(&mut self) {
-        self.liveness = Liveness::Alive;
+        for entry in self.in_flight.entries_mut() {
+            entry.written_untested |= entry.request.further_timeouts > 0;
+        }
     }
 
     pub(crate) const fn liveness(&self) -> Liveness {

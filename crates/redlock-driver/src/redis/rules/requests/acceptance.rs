@@ -34,24 +34,25 @@ impl RequestIds {
 /// Sets and returns the time by which the server must reply to a new request.
 ///
 /// Fails if the deadline has passed. A release gets a new deadline instead, because its key would
-/// otherwise stay until it expires.
+/// otherwise stay until it expires. So does an open attempt that follows a late redirect.
 #[inline]
 pub(crate) fn start_timeout<S>(
     now: Instant,
     entry: &mut Entry<S>,
     options: SendOptions,
 ) -> Result<Instant, Cause> {
-    let request = &mut entry.request;
-    if now >= request.deadline {
-        if request.role != Role::Release {
-            return Err(Cause::new(CauseKind::Timeout));
-        }
-        request.deadline = now.saturating_add(RELEASE_TIMEOUT);
+    if now >= entry.request.deadline {
+        let time = match entry.request.role {
+            Role::Release => RELEASE_TIMEOUT,
+            _ if entry.stays_open(now) => entry.reply_timeout,
+            _ => return Err(Cause::new(CauseKind::Timeout)),
+        };
+        entry.request.deadline = now.saturating_add(time);
     }
 
     // The timeout says when the connection counts as stalled. It may lie after the deadline,
     // because the last attempt of a wait may have less time than a round trip.
-    let time_left = request.deadline.saturating_since(now);
+    let time_left = entry.request.deadline.saturating_since(now);
     entry.reply_timeout = time_left.max(options.reply_timeout);
 
     let timeout = now.saturating_add(entry.reply_timeout);

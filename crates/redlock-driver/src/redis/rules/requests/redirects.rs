@@ -24,8 +24,8 @@ pub(crate) fn reroute<S>(now: Instant, entry: &Entry<S>, error: &ServerError) ->
     }
 
     let time_left = entry.request.deadline.saturating_since(now);
-    // After its deadline only a release is worth sending, because it still frees the key.
-    let is_useful = entry.request.role == Role::Release || !time_left.is_zero();
+    // After the end of its call only a release is worth sending, because it still frees the key.
+    let is_useful = entry.request.role == Role::Release || now < entry.awaited_until();
     let may_follow = is_useful && entry.redirects < MAX_REDIRECTS;
 
     // A repeated release has pauses of its own. Near its deadline a caller gets the error, which

@@ -65,6 +65,8 @@ async fn delete_follows_its_acquire_on_a_retired_connection() {
 #[tokio::test(start_paused = true)]
 async fn command_is_sent_again_on_a_retired_connection() {
     let (server, node) = rig([]);
+    // The new connection does not reply first.
+    server.test_idle();
     let _late = send(&node, &set(1, 100)).await;
     let sent =
         [set(2, 1_000_000), extend(3, 1_000_000)].map(|it| tokio::spawn(node.send_and_wait(&it)));

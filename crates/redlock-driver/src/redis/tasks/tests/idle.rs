@@ -214,6 +214,22 @@ async fn acquire_on_a_forgotten_connection_is_stale_and_its_release_follows_it()
 }
 
 #[tokio::test(start_paused = true)]
+async fn open_attempt_gets_a_third_connection_if_the_second_is_silent_too() {
+    let (server, node) = idle([]).await;
+    let open = Request {
+        further_timeouts: 3,
+        ..set(1, 1_500)
+    };
+    let sent = send(&node, &open).await;
+    after(1_001).await;
+    assert_eq!(server.dialled(), 3);
+
+    server.reply(2, 0, Ok(Value::Int(0)));
+    let stale = Fault::Unknown(Cause::new(CauseKind::Stale));
+    assert_eq!(sent.await.unwrap(), Err(stale));
+}
+
+#[tokio::test(start_paused = true)]
 async fn slow_server_that_accepts_connections_fails_no_acquire() {
     let (server, node) = idle([]).await;
     let sent = send(&node, &set(1, 1_500)).await;

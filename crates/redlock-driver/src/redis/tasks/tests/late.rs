@@ -172,9 +172,9 @@ async fn renewal_to_a_late_server_waits_for_no_probe() {
     after(330).await;
     server.reply(0, 1, Ok(Value::Okay));
     settle().await;
-    after(2_000).await;
+    after(1_200).await;
 
-    let renewal = send(&node, &extend(1, 2_830)).await;
+    let renewal = send(&node, &extend(1, 2_030)).await;
     after(330).await;
     server.reply(0, 2, Ok(Value::Int(1)));
     assert_eq!(renewal.await.unwrap(), Ok(Reply::Int(1)));

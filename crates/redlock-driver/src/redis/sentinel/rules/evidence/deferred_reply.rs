@@ -106,13 +106,16 @@ impl<S> DeferredReply<S> {
             return self.read_at().saturating_add(MAX_WAIT);
         }
 
-        // If the server or this process is late, a renewal has timed out already. A fault would
-        // explain nothing then, whereas the reply still prolongs the lease.
         let request = &self.entry().request;
-        let is_late_extension = request.role == Role::Extend && now >= request.deadline;
-        match request.ttl {
-            Some(ttl) if is_late_extension => request.deadline.saturating_add(ttl.as_duration()),
-            Some(_) | None => request.deadline,
+        if now < request.deadline {
+            return request.deadline;
+        }
+
+        // If the server or this process is late, the request has timed out already. Its reply still
+        // prolongs the lease, or counts for an attempt that has stayed open.
+        match (request.role, request.ttl) {
+            (Role::Extend, Some(ttl)) => request.deadline.saturating_add(ttl.as_duration()),
+            _ => self.entry().awaited_until(),
         }
     }
 
