@@ -63,8 +63,10 @@ impl Acquisition<'_> {
         let limit = wait.unwrap_or(WaitLimit::Once);
         let retry_time = self.retry_time();
 
+        let manager = self.manager;
         let progress = self.report_progress(started);
-        let result = wait::wait_for_lease(wanted, limit, retry_time, signals, progress).await;
+        let result =
+            wait::wait_for_lease(manager, wanted, limit, retry_time, signals, progress).await;
         reporter.clear_progress();
 
         Ok(match result {

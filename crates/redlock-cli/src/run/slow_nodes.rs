@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use redlock_core::Problem;
-use redlock_tokio::{CauseKind, Config, Error, Lease, NotAcquired, Outcome};
+use redlock_tokio::{CauseKind, Error, Lease, Manager, NotAcquired, Outcome};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::wanted::Wanted;
@@ -23,10 +23,19 @@ enum Retry {
 }
 
 /// Makes one attempt. If that is interrupted, makes further ones that end within `limit`.
-pub(super) async fn acquire(wanted: &Wanted, limit: Duration) -> Result<Lease, Error> {
+pub(super) async fn acquire(
+    manager: &Manager,
+    wanted: &Wanted,
+    limit: Duration,
+) -> Result<Lease, Error> {
     let started = Instant::now();
     let config = wanted.config()?;
-    let mut result = wanted.acquire_once(None).await;
+
+    // A new process knows nothing of a backlog. If hundreds gave up each attempt at its timeout, none
+    // would succeed, and their attempts would keep the server late.
+    manager.await_replies_until(manager.now().saturating_add(limit));
+
+    let mut result = wanted.acquire_once().await;
     let mut retry = None;
 
     while let Err(Error::NotAcquired(failure)) = &result {
@@ -37,13 +46,10 @@ pub(super) async fn acquire(wanted: &Wanted, limit: Duration) -> Result<Lease, E
         }
         sleep(config.retry_delay()).await;
 
-        let time_left = limit.saturating_sub(started.elapsed());
-        let timeout = longer_timeout(config, failure, time_left);
-
         // During a failover one attempt can outlast `limit`, because the library repeats its call.
         // It must not succeed after `--at-least` is over: another machine may have run the job and
         // freed the resource by then. At that deadline, the previous failure stands.
-        let attempt = wanted.acquire_once(timeout);
+        let attempt = wanted.acquire_once();
         let deadline = config
             .hold_at_least()
             .and_then(|span| started.checked_add(span));
@@ -53,28 +59,6 @@ pub(super) async fn acquire(wanted: &Wanted, limit: Duration) -> Result<Lease, E
         };
     }
     result
-}
-
-/// Returns the timeout for the next attempt, if this one has timed out.
-///
-/// A new process knows nothing of a backlog. If hundreds gave up each attempt just as early, none
-/// would succeed, and their attempts would keep the server late.
-fn longer_timeout(config: &Config, failure: &NotAcquired, time_left: Duration) -> Option<Duration> {
-    if !has_failed_only_by(failure, has_timed_out) {
-        return None;
-    }
-
-    // The connection may be dead, so half of the time stays for further attempts.
-    let longest = (config.ttl().as_duration() / 5).min(time_left / 2);
-    Some(longest.max(config.operation_timeout()))
-}
-
-fn has_timed_out(outcome: &Outcome) -> bool {
-    match outcome {
-        Outcome::Silent { .. } => true,
-        Outcome::Fault(fault) => fault.cause().is_timeout(),
-        Outcome::Yes | Outcome::No | Outcome::NotAwaited => false,
-    }
 }
 
 /// Returns why a failed attempt is repeated, if it is. `previous` is the reason for that attempt.

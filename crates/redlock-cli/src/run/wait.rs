@@ -26,6 +26,7 @@ pub(super) enum WaitResult {
 /// With `WaitLimit::Once`, it does not wait for a resource that is taken, but tries again for
 /// `retry_time` while the nodes are slow.
 pub(super) async fn wait_for_lease(
+    manager: &Manager,
     lock: &Wanted,
     limit: WaitLimit,
     retry_time: Duration,
@@ -34,7 +35,7 @@ pub(super) async fn wait_for_lease(
 ) -> WaitResult {
     let acquire = async {
         match limit {
-            WaitLimit::Once => slow_nodes::acquire(lock, retry_time).await,
+            WaitLimit::Once => slow_nodes::acquire(manager, lock, retry_time).await,
             WaitLimit::For(duration) => lock.acquire_within(duration).await,
             WaitLimit::Forever => lock.acquire_within(Duration::MAX).await,
         }
