@@ -48,9 +48,7 @@ impl State {
 
         let has_fault = |server: usize| self.faulty_until[client][server] > begun;
         if has_fault(0) && SENTINELS.into_iter().any(has_fault) {
-            // Each silent connection to the primary is such a failure.
-            let failing_for = self.faulty_until[client][0] - begun;
-            bound + failing_for.max(3_000) + bound
+            bound + 3_000 + bound
         } else {
             bound
         }
@@ -89,7 +87,7 @@ impl State {
         };
         let more = more + split_votes * 6 * attempt;
         let mut bound = more + acquire_bound(call, attempt);
-        if self.may_lack_room(call.client, call.begun) || self.may_pause(call.client, call.begun) {
+        if self.may_lack_room(call.client, call.begun) {
             bound += attempt;
         }
         if matches!(call.mode, Mode::Acquire | Mode::Run) {

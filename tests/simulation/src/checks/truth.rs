@@ -231,8 +231,7 @@ impl State {
             }
             NotAcquiredReason::Unreachable => {
                 self.count(Situation::Unreachable.name());
-                let has_cause = disturbed > spare || self.may_pause(call.client, call.begun);
-                ("unreachable", refusals == 0 && has_cause)
+                ("unreachable", refusals == 0 && disturbed > spare)
             }
             NotAcquiredReason::SplitVote => ("split-vote", refusals > 0 && spare > 0),
             NotAcquiredReason::Mixed => (

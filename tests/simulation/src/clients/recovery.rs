@@ -85,23 +85,7 @@ pub(crate) async fn leave_useless_connections(
         pause(IDLE + scenario.timeout).await;
         world.state().forget_idle_links(client, IDLE);
     };
-    let had_late_reply = world
-        .state()
-        .links
-        .iter()
-        .any(|link| link.client == client && link.longest_late_reply > 0);
     let calls = async {
-        // After a late reply, a client waits longer before it dials. Each prompt one halves that.
-        if had_late_reply {
-            // The release of the previous check may still be on its way.
-            pause(2 * scenario.timeout).await;
-
-            for _ in 0..5 {
-                let lease = plain_lock(world, manager).try_acquire().await?;
-                lease.release().await?;
-            }
-        }
-
         after_idle_time().await;
         let lease = plain_lock(world, manager).try_acquire().await?;
         if lease.valid_for() > duration(4 * (IDLE + scenario.timeout)) {

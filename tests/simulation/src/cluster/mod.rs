@@ -12,6 +12,7 @@ use crate::coverage::Situation;
 use crate::run::{self, simulate};
 use crate::scenario::{Client, ConnectionKind, Scenario};
 use crate::seeds::run_seeds;
+use crate::slow::open_attempts::check_late_reply_wins;
 use crate::steady;
 use crate::world::cluster::events::{self, ClusterEvent};
 use crate::world::cluster::{MEMBERS, Redirect};
@@ -43,6 +44,16 @@ fn random_calls_pass_all_checks() {
             .chain(events)
             .chain(waking),
     );
+}
+
+#[test]
+fn late_reply_wins_the_first_attempt() {
+    for seed in [0, 1] {
+        play(seed, &[500], async |world| {
+            let lock = manager(&world, 0).lock(world.scenario.resources[0]);
+            check_late_reply_wins(&world, &lock).await;
+        });
+    }
 }
 
 #[test]

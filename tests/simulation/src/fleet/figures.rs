@@ -64,7 +64,10 @@ impl Figures {
             ("recovery", recovery <= plan.recovery_seconds()),
             ("leftover", old_keys == 0),
             ("workers", plan.call != Call::Queue || completed >= 0.8),
-            ("share", share >= plan.least_share()),
+            (
+                "share",
+                plan.least_share().is_none_or(|least| share >= least),
+            ),
             (
                 "deletes",
                 !takes_leases || plan.is_undersized() || deletes <= 2.0,

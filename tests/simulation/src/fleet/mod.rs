@@ -9,6 +9,7 @@ mod service;
 use self::plan::{Call, Event, Plan};
 use crate::choices::Choices;
 use crate::run::simulate;
+use crate::scenario::ConnectionKind;
 use crate::seeds::{run_seeds, size, variable};
 use crate::world::state::Report;
 
@@ -94,6 +95,63 @@ fn recovers_from_a_long_peak() {
         peak: 430,
         seconds: 20,
         ..Plan::PEAK
+    });
+}
+
+#[test]
+fn single_attempts_are_served_in_a_long_peak() {
+    check(Plan {
+        call: Call::TryAcquire,
+        seconds: 20,
+        ..Plan::PEAK
+    });
+}
+
+#[test]
+fn three_hundred_managers_recover_from_a_long_peak() {
+    for call in [Call::Acquire, Call::TryAcquire] {
+        check(Plan {
+            managers: 300,
+            call,
+            seconds: 20,
+            ..Plan::PEAK
+        });
+    }
+}
+
+#[test]
+fn recovers_at_seven_tenths_of_the_capacity() {
+    for plan in [Plan::STALL, Plan::PEAK] {
+        check(Plan { load: 70, ..plan });
+    }
+}
+
+#[test]
+fn recovers_on_connections_of_the_user() {
+    for plan in [Plan::STALL, Plan::PEAK] {
+        check(Plan {
+            connection: ConnectionKind::Own,
+            ..plan
+        });
+    }
+}
+
+#[test]
+fn recovers_on_connections_of_the_user_that_are_too_many_for_one_attempt_each() {
+    check(Plan {
+        managers: 500,
+        connection: ConnectionKind::Own,
+        ..Plan::STALL
+    });
+}
+
+#[test]
+fn recovers_behind_sidecars_that_hide_tls() {
+    check(Plan {
+        managers: 400,
+        connection: ConnectionKind::Multiplexed,
+        has_sidecar: true,
+        ..Plan::STALL
     });
 }
 

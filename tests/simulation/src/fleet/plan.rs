@@ -14,6 +14,8 @@ pub(super) struct Plan {
     pub(super) distance: Millis,
     /// With `Multiplexed`, connections have TLS.
     pub(super) connection: ConnectionKind,
+    /// A sidecar makes the TLS handshakes, so the clients do not wait for them.
+    pub(super) has_sidecar: bool,
     /// Servers run once in this time.
     pub(super) period: Millis,
     /// How many requests the servers can take in a second.
@@ -71,6 +73,7 @@ impl Plan {
         nodes: 1,
         distance: 1,
         connection: ConnectionKind::Stream,
+        has_sidecar: false,
         period: 1,
         capacity: 700,
         load: 43,
@@ -131,6 +134,7 @@ impl Plan {
             } else {
                 ConnectionKind::Stream
             },
+            has_sidecar: seed.is_multiple_of(2),
             period: choices.one_of(&[1, 1, 1, 100]),
             capacity,
             load: choices.within(20..=45),
@@ -160,7 +164,7 @@ impl Plan {
         }
 
         // The cost of the handshake is part of that of the connection.
-        if self.connection == ConnectionKind::Multiplexed {
+        if self.connection == ConnectionKind::Multiplexed && !self.has_sidecar {
             scenario.slowness.look_up = Some(0);
             scenario.slowness.handshake = Some(0);
         }
@@ -176,38 +180,40 @@ impl Plan {
     }
 
     /// Returns whether the servers take less than one request a second from each manager, or less than three if
-    /// connections cost a handshake.
+    /// connections cost a handshake or cannot hold acquires back.
     pub(super) const fn is_undersized(&self) -> bool {
         match self.connection {
-            ConnectionKind::Multiplexed => self.capacity < 3 * self.managers,
-            ConnectionKind::Stream | ConnectionKind::Own => self.capacity < self.managers,
+            ConnectionKind::Multiplexed | ConnectionKind::Own => self.capacity < 3 * self.managers,
+            ConnectionKind::Stream => self.capacity < self.managers,
         }
     }
 
     /// Returns how long after the end of the event the ordinary rate must be back.
     pub(super) const fn recovery_seconds(&self) -> u64 {
-        if self.is_undersized() { 20 } else { 10 }
+        match self.connection {
+            _ if !self.is_undersized() => 10,
+            // The backlog grows for the 10 s in which a manager takes it for a slow spell.
+            ConnectionKind::Own => 35,
+            ConnectionKind::Stream | ConnectionKind::Multiplexed => 20,
+        }
     }
 
-    /// Returns which share of the capacity must be served during the event.
-    pub(super) fn least_share(&self) -> f64 {
-        if self.event != Event::Peak {
-            return 0.0;
-        }
-
+    /// Returns which share of the capacity must be served during the event. With `None`, only the
+    /// leases and the recovery are checked.
+    pub(super) fn least_share(&self) -> Option<f64> {
         // Each manager learns of a peak from its own timeouts. The backlog from that lasts for seconds, and longer in
         // a larger fleet.
         let is_short_and_steep = self.seconds < 8 && self.peak > 200;
         let is_mostly_onset = is_short_and_steep || self.capacity < 3 * self.managers;
 
         match self.call {
+            _ if self.event != Event::Peak || is_mostly_onset => None,
             // Probes pass no window, so only those are served that come before the backlog.
-            Call::Probe => 0.03,
-            _ if is_mostly_onset => 0.05,
+            Call::Probe => None,
             // Waiters also pay for their lines.
-            Call::AcquireWithin => 0.3,
-            _ if self.seconds < 20 => 0.3,
-            _ => 0.6,
+            Call::AcquireWithin => Some(0.3),
+            _ if self.seconds < 20 => Some(0.3),
+            _ => Some(0.6),
         }
     }
 

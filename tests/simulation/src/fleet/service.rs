@@ -24,8 +24,9 @@ pub(super) async fn play(plan: Plan, world: World, choices: Choices) {
     service.begin_event();
     let mut seconds = service.offer(plan.event_rate(), plan.seconds).await;
 
-    // In a long run, this outlasts the leases that were not renewed since the event.
-    let tail = size(plan.recovery_seconds() + 5, 31);
+    // In a long run, this outlasts the leases that were not renewed since the event, and two
+    // lifetimes of the connections that were opened in it.
+    let tail = size(plan.recovery_seconds() + 5, 60);
     seconds.extend(service.offer(plan.ordinary_rate(), tail).await);
 
     count_commands(&world.state(), begun_at, &mut seconds);

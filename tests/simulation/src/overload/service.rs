@@ -147,9 +147,9 @@ async fn request(world: World, lock: Lock<Simulated>, call: Call, tally: Arc<Mut
     }
 }
 
-/// Returns whether an attempt was not sent, because the window was full or paused.
+/// Returns whether an attempt was not sent, because the window was full.
 fn is_refusal(error: &str) -> bool {
-    error.contains(REFUSAL) || error.contains("its last replies came too late")
+    error.contains(REFUSAL)
 }
 
 impl Tally {

@@ -109,7 +109,6 @@ async fn phases(world: World, mut choices: Choices) {
     );
 
     open.truncate(8);
-    join_all(open.iter().map(|worker| reconnect(&world, worker))).await;
     wake(&world, &open).await;
     if choices.one_in(8) {
         open[0].overload().await;
@@ -163,18 +162,6 @@ async fn run_client(
     }
     callers.await;
     (!closes).then(|| worker(choices))
-}
-
-/// Lets a worker replace a connection that a fault has left dead. After a late reply, that may take
-/// up to 10 s.
-async fn reconnect(world: &World, worker: &Worker) {
-    let timeout = world.scenario.timeout;
-    let deadline = world.now() + 10_000 + 3 * timeout;
-
-    while let Err(error) = worker.queue.counts().await {
-        assert!(world.now() < deadline, "no new connection: {error}");
-        pause(timeout).await;
-    }
 }
 
 /// Adds an item for each of these idle workers. They get them before they would look by themselves.

@@ -313,9 +313,8 @@ impl Worker {
         let mut state = self.world.state();
         state.note(format_args!("{text}"));
 
-        // After the claims of a burst have timed out, or after late replies, claims wait for room in the window.
-        let may_pause = claim.is_some() && state.may_pause(client, begun);
-        let may_lack_room = may_pause || (is_one_of_many && state.is_disturbed(client, 0, begun));
+        // After the claims of a burst have timed out, claims wait for room in the window.
+        let may_lack_room = is_one_of_many && state.is_disturbed(client, 0, begun);
         let wait = if may_lack_room {
             self.world.scenario.timeout
         } else {
@@ -333,7 +332,7 @@ impl Worker {
             }
 
             let has_reason = state.closed_at[client].is_some()
-                || (error.is_transient() && (may_pause || state.is_disturbed(client, 0, begun)));
+                || (error.is_transient() && state.is_disturbed(client, 0, begun));
             state.require("error", has_reason, format_args!("{text}"));
         }
         result.ok()

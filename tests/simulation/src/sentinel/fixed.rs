@@ -10,6 +10,7 @@ use super::behind_sentinels;
 use crate::choices::{Choices, Millis, duration};
 use crate::run::simulate;
 use crate::scenario::{Client, ConnectionKind, Scenario};
+use crate::slow::open_attempts::check_late_reply_wins;
 use crate::world::handle::{World, pause};
 use crate::world::queue::NAME;
 use crate::world::runtime::{Simulated, manager};
@@ -94,6 +95,14 @@ fn queries_do_not_pile_up_at_a_sentinel_that_stalls() {
         // Three queries from the stall, and two after it, of which one has the three lists.
         let commands = world.state().links[link].executed - before;
         assert!(commands <= 8, "{commands} commands");
+    });
+}
+
+#[test]
+fn late_reply_wins_the_first_attempt_although_the_sentinels_are_late_too() {
+    play(SentinelAccess::AllSentinels, 1, async |world| {
+        let manager = connected(&world, 0).await;
+        check_late_reply_wins(&world, &manager.lock("a")).await;
     });
 }
 

@@ -4,6 +4,7 @@
 mod close;
 mod holder;
 mod incidents;
+pub(crate) mod open_attempts;
 
 use redlock_core::Config;
 

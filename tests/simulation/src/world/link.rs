@@ -1,6 +1,7 @@
 //! Describes one connection, and what is on its way there.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::task::Waker;
 
@@ -23,10 +24,8 @@ pub(crate) struct Link {
     pub(crate) executed: u64,
     /// When the client has last read bytes from it.
     pub(crate) read_at: Millis,
-    /// When the replies arrive that take longer than the shortest timeout.
-    pub(super) late_replies: Vec<Millis>,
-    /// How long the slowest of them has taken.
-    pub(crate) longest_late_reply: Millis,
+    /// From the write to the arrival of each reply that takes longer than the shortest timeout.
+    pub(super) late_replies: Vec<Range<Millis>>,
     pub(super) kind: LinkKind,
     pub(super) opened_at: Millis,
     /// When the server has paid for this connection.

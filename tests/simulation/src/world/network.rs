@@ -8,7 +8,7 @@ use redlock_tests::harness::read_request;
 use super::digest::Traffic;
 use super::link::{Event, Link, LinkKind, SentCommand};
 use super::protocol::{Readable, Script};
-use super::state::{BACKGROUND_PAUSE, State};
+use super::state::State;
 use crate::choices::Millis;
 use crate::scenario::{CommandFault, Focus};
 
@@ -258,40 +258,30 @@ impl State {
 
             let replied_at = self.links[link].last_reply_at;
             if replied_at >= command.written_at + self.scenario.timeout {
-                let link = &mut self.links[link];
-                link.late_replies.push(replied_at);
-                link.longest_late_reply =
-                    link.longest_late_reply.max(replied_at - command.written_at);
+                let late_reply = command.written_at..replied_at;
+                self.links[link].late_replies.push(late_reply);
             }
         }
     }
 
-    /// Whether late replies can explain that the window of a client pauses, at some time from `since` on.
-    pub(crate) fn may_pause(&self, client: usize, since: Millis) -> bool {
-        let links = self.links.iter().filter(|link| link.client == client);
-        let mut late = links
-            .flat_map(|link| &link.late_replies)
-            .filter(|at| **at <= self.now);
-        late.clone().count() >= 2 && late.any(|at| since < at + BACKGROUND_PAUSE)
-    }
-
     /// Returns how much later the client of a silent link may dial, because an earlier link was silent too, or
-    /// a reply was late.
+    /// a reply of the last seconds was late.
     fn pause_after_silence(&self, link: usize) -> Millis {
         let Link { client, server, .. } = self.links[link];
         let mut earlier = self.links[..link]
             .iter()
             .filter(|it| it.client == client && it.server == server);
-        let all = earlier.clone().chain([&self.links[link]]);
-        let longest = all.map(|it| it.longest_late_reply).max().unwrap_or(0);
 
-        if longest > 0 {
-            (2 * longest).clamp(2_000, 10_000)
-        } else if earlier.any(|it| it.is_silent && !it.is_cut) {
-            2_000
-        } else {
-            0
-        }
+        let all = earlier.clone().chain([&self.links[link]]);
+        let after_late_reply = all
+            .flat_map(|it| &it.late_replies)
+            .filter(|reply| self.now < reply.end + (4 * (reply.end - reply.start)).min(10_000))
+            .map(|reply| 2 * (reply.end - reply.start))
+            .max();
+
+        let follows_silence = earlier.any(|it| it.is_silent && !it.is_cut);
+        let backoff = if follows_silence { 2_000 } else { 0 };
+        after_late_reply.unwrap_or(0).max(backoff)
     }
 
     /// Returns how much later the client of a broken link may dial, because it still waits on a silent one.
