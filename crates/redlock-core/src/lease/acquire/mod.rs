@@ -313,7 +313,12 @@ impl LeaseMachine {
                 if self.spec.fencing_key().is_some() {
                     self.fencing = common_number(&self.nodes).map(|(fencing, _)| fencing);
                 }
+
+                let was_overdue = acquiring.overdue_since.is_some();
                 self.hold(valid_until, acquiring.attempts);
+                if was_overdue {
+                    self.spread_first_renewal();
+                }
             }
         }
     }
@@ -485,19 +490,12 @@ impl LeaseMachine {
 
     /// Whether the acquire may end with a round that has less than its operation timeout.
     const fn may_be_last(&self) -> bool {
-        self.has_time_limit()
-            || matches!(
-                &self.phase,
-                Phase::Acquiring(
-                    Acquiring {
-                        repetitions: 1..,
-                        ..
-                    } | Acquiring {
-                        time_for_last_attempt: Some(_),
-                        ..
-                    }
-                )
-            )
+        let Phase::Acquiring(acquiring) = &self.phase else {
+            return false;
+        };
+
+        let is_repetition = acquiring.repetitions > 0 || acquiring.was_stale;
+        self.has_time_limit() || is_repetition || acquiring.time_for_last_attempt.is_some()
     }
 
     const fn has_time_limit(&self) -> bool {

@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use crate::cause::CauseKind;
 use crate::lease::nodes::{NodeState, Tally, VoteState};
-use crate::lease::phase::{Acquiring, Attempt, MIN_PAUSE, Phase, Stage};
+use crate::lease::phase::{Acquiring, Attempt, Held, MIN_PAUSE, Phase, Stage};
 use crate::lease::{LeaseMachine, Patience};
 use crate::time::Instant;
 
@@ -118,6 +118,24 @@ impl LeaseMachine {
 
         let lasted = self.round.deadline.saturating_since(self.round.started);
         lasted > self.spec.operation_timeout() && self.is_taken()
+    }
+
+    /// Brings the first renewal forward by up to a third. Clients that start together make their
+    /// server late, and would do so again with each renewal.
+    #[cold]
+    pub(super) fn spread_first_renewal(&mut self) {
+        let Phase::Held(Held {
+            renew_at: Some(due),
+            ..
+        }) = self.phase
+        else {
+            return;
+        };
+
+        let wait = self.jittered(due.saturating_since(self.now) / 3 * 2);
+        if let Phase::Held(held) = &mut self.phase {
+            held.renew_at = Some(self.now.saturating_add(wait));
+        }
     }
 
     #[cold]
