@@ -187,9 +187,13 @@ impl<R: Runtime> HolderReader<R> {
         let node = &self.context.nodes[trial.node];
         let mut reply = self.send(node, request).await;
 
-        // If an idle connection turns out to be dead, an acquire is repeated too.
+        // If a connection turns out to be dead, an acquire is repeated too, with a new token.
         if matches!(&reply, Some(Err(fault)) if fault.cause().kind() == CauseKind::Stale) {
-            reply = self.send(node, request).await;
+            let repetition = Request {
+                token: request.token.map(|token| token.for_attempt(1)),
+                ..request.clone()
+            };
+            reply = self.send(node, &repetition).await;
         }
 
         reply.unwrap_or_else(|| Err(Fault::Unknown(Cause::new(CauseKind::Timeout))))
