@@ -54,7 +54,7 @@ impl State {
         }
     }
 
-    /// Returns whether the window of a client may be full. That takes a quorum that has failed, and more than eight
+    /// Returns whether the window of a client may be full. That takes a quorum that has failed, and more than a few
     /// attempts at once.
     pub(crate) fn may_lack_room(&self, client: usize, since: Millis) -> bool {
         let scenario = &self.scenario;
@@ -64,7 +64,8 @@ impl State {
             1
         };
 
-        let has_many_attempts = scenario.clients[client].callers * attempts_per_call > 8;
+        let has_many_attempts =
+            scenario.clients[client].callers * attempts_per_call > self.few_attempts(client);
         has_many_attempts && self.disturbed_nodes(client, since) > scenario.nodes / 2
     }
 

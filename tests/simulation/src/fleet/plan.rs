@@ -190,8 +190,15 @@ impl Plan {
 
     /// Returns how long after the end of the event the ordinary rate must be back.
     pub(super) const fn recovery_seconds(&self) -> u64 {
+        // After a cold start, all leases are renewed in second 10, on connections that have been idle since. That
+        // meets the end of the backlog from the scripts of the workers.
+        let for_first_renewals = match (self.event, self.call) {
+            (Event::ColdStart, Call::Queue) => 1,
+            _ => 0,
+        };
+
         match self.connection {
-            _ if !self.is_undersized() => 10,
+            _ if !self.is_undersized() => 10 + for_first_renewals,
             // The backlog grows for the 10 s in which a manager takes it for a slow spell.
             ConnectionKind::Own => 35,
             ConnectionKind::Stream | ConnectionKind::Multiplexed => 20,

@@ -22,9 +22,6 @@ listed! {
     }
 }
 
-/// The timeouts of up to this many attempts do not shrink the window.
-const FEW_ATTEMPTS: usize = 8;
-
 /// An id and a payload. Each is sent once: the payload is 0 for an add, and 1 for an update.
 type Version = (String, u8);
 
@@ -43,8 +40,8 @@ pub(super) struct Ledger {
     fencing: BTreeMap<String, u64>,
     /// For each client, until when each of its claims can have an attempt in flight.
     claims: BTreeMap<usize, Vec<Millis>>,
-    /// The clients that have had more than [`FEW_ATTEMPTS`] claims at once.
-    with_many_claims: BTreeSet<usize>,
+    /// For each client, the most claims that it has had at once.
+    most_claims: BTreeMap<usize, u64>,
 }
 
 impl Ledger {
@@ -60,9 +57,10 @@ impl Ledger {
         let claims = self.claims.entry(client).or_default();
         claims.push(now + bound);
 
-        if claims.iter().filter(|end| now < **end).count() > FEW_ATTEMPTS {
-            self.with_many_claims.insert(client);
-        }
+        let at_once = claims.iter().filter(|end| now < **end).count() as u64;
+        let most = self.most_claims.entry(client).or_default();
+        *most = at_once.max(*most);
+
         claims.len() - 1
     }
 
@@ -308,7 +306,8 @@ impl Worker {
             self.ledger().claims.get_mut(&client).unwrap()[place] = self.world.now();
         }
 
-        let is_one_of_many = claim.is_some() && self.ledger().with_many_claims.contains(&client);
+        let few_attempts = self.world.state().few_attempts(client);
+        let is_one_of_many = claim.is_some() && self.ledger().most_claims[&client] > few_attempts;
         let text = format!("client {client}: {name} = {result:?}");
         let mut state = self.world.state();
         state.note(format_args!("{text}"));

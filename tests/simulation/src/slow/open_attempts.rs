@@ -130,7 +130,7 @@ fn refused_connection_ends_an_attempt_on_a_dead_one() {
 
 #[test]
 fn idle_connection_is_tested_within_seconds_of_a_late_reply() {
-    for (latency, idle) in [(300, 1_500), (600, 3_000), (4_000, 10_000)] {
+    for (latency, idle) in [(300, 1_500), (600, 3_000), (4_000, 10_100)] {
         simulate(1, 1, 1, async |world, managers| {
             let manager = &managers[0];
             let drop_after_late_reply = async || {

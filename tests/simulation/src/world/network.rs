@@ -264,6 +264,20 @@ impl State {
         }
     }
 
+    /// Returns how many attempts of a client may time out together without shrinking its window.
+    pub(crate) fn few_attempts(&self, client: usize) -> u64 {
+        let had_late_reply = self
+            .links
+            .iter()
+            .filter(|link| link.client == client)
+            .flat_map(|link| &link.late_replies)
+            .any(|reply| reply.end <= self.now);
+
+        // If one of several nodes works, its reply to the delete of a failed attempt counts too.
+        let may_seem_late = had_late_reply || self.scenario.nodes > 1;
+        if may_seem_late { 4 } else { 8 }
+    }
+
     /// Returns how much later the client of a silent link may dial, because an earlier link was silent too, or
     /// a reply of the last seconds was late.
     fn pause_after_silence(&self, link: usize) -> Millis {
