@@ -31,7 +31,10 @@ impl LeaseMachine {
     #[inline]
     #[must_use]
     pub fn further_timeouts(&self) -> u8 {
-        let (Phase::Acquiring(acquiring), Some(spare)) = (&self.phase, self.spare_timeouts) else {
+        let Phase::Acquiring(acquiring) = &self.phase else {
+            return 0;
+        };
+        let Some(spare) = self.spare_timeouts else {
             return 0;
         };
 
@@ -197,7 +200,10 @@ impl LeaseMachine {
 
     /// Returns when the last of the attempts would end whose place an overdue one may take.
     fn end_of_patience(&self, acquiring: &Acquiring) -> Instant {
-        let (Some(since), Some(spare)) = (acquiring.overdue_since, self.spare_timeouts) else {
+        let Some(since) = acquiring.overdue_since else {
+            return self.round.deadline;
+        };
+        let Some(spare) = self.spare_timeouts else {
             return self.round.deadline;
         };
 
