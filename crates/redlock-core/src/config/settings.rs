@@ -74,7 +74,8 @@ impl Hash for Store {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Renewal {
-    /// Never: the lease ends with its ttl unless it is extended.
+    /// The lease ends with its ttl unless it is extended. If its acquire has waited beyond the
+    /// operation timeout, one renewal makes up for that wait.
     #[default]
     Off,
     /// After each third of the ttl. That leaves almost two thirds of it to repeat a renewal that

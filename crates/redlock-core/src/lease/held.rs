@@ -8,6 +8,9 @@
 //!
 //! A renewal whose round has ended without the replies of a quorum is *late*. These replies still
 //! count for it while the lease is held.
+//!
+//! If renewal is off and the acquire has waited for a late reply, a single renewal, the *top-up*,
+//! lets the lease last for its ttl from that reply.
 
 use core::num::NonZeroU32;
 use core::time::Duration;
@@ -16,7 +19,7 @@ use super::nodes::{Grant, LateRenewals, NodeState, Verdict, VoteState, quorum_tt
 use super::outbox::Broadcast;
 use super::phase::{Held, MIN_PAUSE, Phase};
 use crate::command::{Kind, Vote};
-use crate::config::Ttl;
+use crate::config::{Renewal, Ttl};
 use crate::error::{Error, ExtendError, LockLost, LossReason, NotHeld, Operation, QuorumError};
 use crate::id::{CommandId, NodeId};
 use crate::lease::{Event, LeaseMachine};
@@ -141,12 +144,27 @@ impl LeaseMachine {
         }
         if let Phase::Held(held) = &mut self.phase
             && !self.round.live
-            && held.renew_at.is_some_and(|renew_at| self.now >= renew_at)
+            && let Some(due) = held.renew_at.take_if(|due| self.now >= *due)
+            && let Some(ttl) = self.ttl_of_renewal(due)
         {
-            held.renew_at = None;
-            let ttl = held.ttl;
             self.begin_extension(Operation::Renew, ttl);
         }
+    }
+
+    /// Returns the ttl for a renewal that was due at this time. A top-up asks only for the rest of
+    /// the lease's ttl, and gets `None` if that is too short.
+    fn ttl_of_renewal(&self, due: Instant) -> Option<Ttl> {
+        let config = self.spec.config();
+        let Phase::Held(held) = &self.phase else {
+            return None;
+        };
+        if config.renewal() != Renewal::Off {
+            return Some(held.ttl);
+        }
+
+        let acquired_at = due.saturating_sub(held.top_up_delay());
+        let end = acquired_at.saturating_add(held.ttl.as_duration());
+        config.check_ttl(end.saturating_since(self.now)).ok()
     }
 
     /// Starts a round that sets the ttl at every node. A renewal also repairs, if that is
@@ -160,6 +178,11 @@ impl LeaseMachine {
         // one.
         held.valid_until = held.valid_until.min(self.spec.valid_until(self.now, ttl));
         held.late_renewals.remove_longer_than(ttl);
+
+        // After an extension, even one that has failed, a top-up could shorten the lease.
+        if self.spec.config().renewal() == Renewal::Off {
+            held.renew_at = None;
+        }
 
         let repair = operation == Operation::Renew && self.spec.config().repair();
         let extension = Broadcast {
@@ -375,6 +398,13 @@ impl LeaseMachine {
     /// failed in a row.
     fn renewal_failed(&mut self, cause: QuorumError) {
         let config = self.spec.config();
+
+        // The user has not asked for a top-up, so its failure is not reported and ends no lease.
+        if config.renewal() == Renewal::Off {
+            self.keep_as_late_renewal();
+            return self.begin_queued_extension();
+        }
+
         let Phase::Held(held) = &mut self.phase else {
             return;
         };

@@ -219,6 +219,13 @@ impl Held {
         })
     }
 
+    /// Returns how long after a late acquire its top-up is due. Short work has ended by then, which
+    /// spares a late server the command. The ttl of a much later one would be short, and would
+    /// limit further extensions if its reply were lost.
+    pub(super) fn top_up_delay(&self) -> Duration {
+        self.ttl.as_duration() / 10
+    }
+
     pub(super) fn end_reason(&self) -> LossReason {
         match self.hold_until {
             Some(hold_until) if hold_until < self.valid_until => LossReason::MaxHold,

@@ -27,6 +27,25 @@ fn late_reply_wins_the_first_attempt_of_each_kind_of_lock() {
 }
 
 #[test]
+fn lease_without_renewal_lasts_for_its_ttl_from_a_late_reply() {
+    for nodes in [1, 3] {
+        simulate(nodes, 1, 1, async |world, managers| {
+            let lock = managers[0].lock("a").ttl(duration(10_000));
+            cycle(&lock).await;
+            (0..nodes).for_each(|node| world.state().freeze(node, 1_500));
+            let lease = lock.acquire().await.unwrap();
+
+            pause(9_900).await;
+            assert!(lease.is_valid());
+
+            pause(150).await;
+            assert!(!lease.is_valid());
+            assert_eq!(managers[0].holder("a").await, Ok(None));
+        });
+    }
+}
+
+#[test]
 fn late_replies_win_beside_a_node_that_is_down() {
     simulate(3, 1, 1, async |world, managers| {
         world.state().partition(0, vec![2], 60_000);

@@ -317,7 +317,7 @@ impl LeaseMachine {
                 let was_overdue = acquiring.overdue_since.is_some();
                 self.hold(valid_until, acquiring.attempts);
                 if was_overdue {
-                    self.spread_first_renewal();
+                    self.plan_renewal_after_late_win();
                 }
             }
         }

@@ -7,8 +7,9 @@
 use core::time::Duration;
 
 use crate::cause::CauseKind;
+use crate::error::LossReason;
 use crate::lease::nodes::{NodeState, Tally, VoteState};
-use crate::lease::phase::{Acquiring, Attempt, Held, MIN_PAUSE, Phase, Stage};
+use crate::lease::phase::{Acquiring, Attempt, MIN_PAUSE, Phase, Stage};
 use crate::lease::{LeaseMachine, Patience};
 use crate::time::Instant;
 
@@ -123,19 +124,22 @@ impl LeaseMachine {
         lasted > self.spec.operation_timeout() && self.is_taken()
     }
 
-    /// Brings the first renewal forward by up to a third. Clients that start together make their
-    /// server late, and would do so again with each renewal.
+    /// Sets the time of the first renewal of a lease that an overdue attempt has won.
     #[cold]
-    pub(super) fn spread_first_renewal(&mut self) {
-        let Phase::Held(Held {
-            renew_at: Some(due),
-            ..
-        }) = self.phase
-        else {
+    pub(super) fn plan_renewal_after_late_win(&mut self) {
+        let Phase::Held(held) = &self.phase else {
             return;
         };
 
-        let wait = self.jittered(due.saturating_since(self.now) / 3 * 2);
+        let wait = match held.renew_at {
+            // Clients that start together make their server late, and would do so again with each
+            // renewal. So it comes up to a third earlier.
+            Some(due) => self.jittered(due.saturating_since(self.now) / 3 * 2),
+            None if held.end_reason() == LossReason::MaxHold => return,
+            // Renewal is off, but the work may need the validity that the wait has taken.
+            None => held.top_up_delay(),
+        };
+
         if let Phase::Held(held) = &mut self.phase {
             held.renew_at = Some(self.now.saturating_add(wait));
         }

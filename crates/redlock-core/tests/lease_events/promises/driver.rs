@@ -11,6 +11,7 @@ pub(crate) struct DriverInputs {
     keeps_attempts_open: bool,
     /// The number of the first attempt of the current acquire that has stayed open.
     first_open_attempt: Option<u32>,
+    has_topped_up: bool,
     admission: Admission,
     began_with_pause: bool,
     skip_until: Instant,
@@ -61,6 +62,13 @@ impl DriverInputs {
 
     pub(super) const fn first_open_attempt(&self) -> Option<u32> {
         self.first_open_attempt
+    }
+
+    /// Uses up the one renewal that a lease may have although renewal is off, if it is left.
+    pub(super) const fn take_top_up(&mut self) -> bool {
+        let is_left = self.keeps_attempts_open && !self.has_topped_up;
+        self.has_topped_up = true;
+        is_left
     }
 
     pub(super) fn is_admitting(&self) -> bool {

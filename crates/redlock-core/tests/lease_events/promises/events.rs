@@ -113,7 +113,11 @@ impl Promises {
                 self.extended(*valid_until, self.max_valid_until(&self.extension));
             }
             Event::Renewed { valid_until } => {
-                assert!(self.settings.renews, "renewed although renewal is off");
+                let is_top_up = self.driver.take_top_up();
+                assert!(
+                    self.settings.renews || is_top_up,
+                    "renewed although renewal is off"
+                );
                 self.extended(*valid_until, self.longest_granted(sent));
             }
             Event::ExtendFailed(_) => {
