@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use redlock_core::Problem;
-use redlock_tokio::{CauseKind, Error, Lease, Manager, NotAcquired, Outcome};
+use redlock_tokio::{CauseKind, Config, Error, Lease, Manager, NotAcquired, Outcome};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::wanted::Wanted;
@@ -33,9 +33,9 @@ pub(super) async fn acquire(
 
     // A new process knows nothing of a backlog. If hundreds gave up each attempt at its timeout, none
     // would succeed, and their attempts would keep the server late.
-    manager.await_replies_until(manager.now().saturating_add(limit));
+    let attempts_stay_open = manager.await_replies_until(manager.now().saturating_add(limit));
 
-    let mut result = wanted.acquire_once().await;
+    let mut result = wanted.acquire_once(None).await;
     let mut retry = None;
 
     while let Err(Error::NotAcquired(failure)) = &result {
@@ -46,10 +46,17 @@ pub(super) async fn acquire(
         }
         sleep(config.retry_delay()).await;
 
+        // On etcd, only a longer timeout lets an attempt wait for a late reply.
+        let timeout = if attempts_stay_open {
+            None
+        } else {
+            longer_timeout(config, failure, limit.saturating_sub(started.elapsed()))
+        };
+
         // During a failover one attempt can outlast `limit`, because the library repeats its call.
         // It must not succeed after `--at-least` is over: another machine may have run the job and
         // freed the resource by then. At that deadline, the previous failure stands.
-        let attempt = wanted.acquire_once();
+        let attempt = wanted.acquire_once(timeout);
         let deadline = config
             .hold_at_least()
             .and_then(|span| started.checked_add(span));
@@ -59,6 +66,25 @@ pub(super) async fn acquire(
         };
     }
     result
+}
+
+/// Returns the timeout for the next attempt, if this one has timed out.
+fn longer_timeout(config: &Config, failure: &NotAcquired, time_left: Duration) -> Option<Duration> {
+    if !has_failed_only_by(failure, has_timed_out) {
+        return None;
+    }
+
+    // The connection may be dead, so half of the time stays for further attempts.
+    let longest = (config.ttl().as_duration() / 5).min(time_left / 2);
+    Some(longest.max(config.operation_timeout()))
+}
+
+fn has_timed_out(outcome: &Outcome) -> bool {
+    match outcome {
+        Outcome::Silent { .. } => true,
+        Outcome::Fault(fault) => fault.cause().is_timeout(),
+        Outcome::Yes | Outcome::No | Outcome::NotAwaited => false,
+    }
 }
 
 /// Returns why a failed attempt is repeated, if it is. `previous` is the reason for that attempt.

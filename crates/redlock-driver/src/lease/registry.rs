@@ -49,8 +49,10 @@ impl<R> Context<R> {
             .then_some(timeouts_left.saturating_sub(1))
     }
 
-    pub(crate) fn await_replies_until(&self, end: Instant) {
+    /// Lets last attempts stay open until `end`. Returns `false` if no attempt can.
+    pub(crate) fn await_replies_until(&self, end: Instant) -> bool {
         self.awaits_replies_until.get_or_init(|| end);
+        self.can_reconnect
     }
 
     /// Fails in a forked child of the process that has used the nodes.

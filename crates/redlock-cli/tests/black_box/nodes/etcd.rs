@@ -214,3 +214,14 @@ fn jobs_outlast_a_balancer_that_has_no_backend() {
         assert_eq!(finished.code, 0, "{}", finished.stderr);
     }
 }
+
+#[test]
+fn job_runs_although_each_acquire_takes_longer_than_the_default_timeout() {
+    let servers = EtcdCluster::start(1);
+    let relay = Relay::start(servers.urls()[0].replace("http://", ""));
+    let node = format!("--node=etcd://{}", relay.address());
+    relay.delay_replies(Duration::from_millis(700));
+
+    let mut job = Running::start(redlock().args(["run", &node, "--resource=r", "--", "true"]));
+    job.finish().succeeded();
+}

@@ -29,9 +29,10 @@ impl<R: Runtime> Manager<R> {
 
     /// Lets even a single attempt that only lacks replies stay open, until `end` at most. The
     /// program makes the attempts that would follow it by calls of its own. Only the first call of
-    /// this method counts.
-    pub fn await_replies_until(&self, end: Instant) {
-        self.acquirer().context().await_replies_until(end);
+    /// this method counts. Returns `false` if the nodes let no attempt stay open.
+    #[must_use]
+    pub fn await_replies_until(&self, end: Instant) -> bool {
+        self.acquirer().context().await_replies_until(end)
     }
 
     /// Reads the clock of the events.
