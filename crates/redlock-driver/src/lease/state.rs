@@ -401,6 +401,9 @@ impl LockedLease {
         let mut names_resource = false;
         if let Some(command) = self.commands.remove(id) {
             names_resource = self.update_awaited(command.node, &reply);
+            if reply.is_ok() {
+                self.admission.on_reply_from(self.now, command.node);
+            }
 
             // A node that has certainly refused an acquire has no key with its token. Noting that
             // saves the delete when a failed attempt is cleaned up. It is not noted once the lease
@@ -506,8 +509,9 @@ impl LockedLease {
     #[inline]
     fn send_attempt(&mut self) {
         if let Some(first) = self.machine.admit(self.now) {
-            self.admission
-                .on_sent(first, self.machine.spec().nodes().len());
+            let nodes = self.machine.spec().nodes().len();
+            let may_stay_open = self.machine.further_timeouts() > 0;
+            self.admission.on_sent(first, nodes, may_stay_open);
         }
     }
 }

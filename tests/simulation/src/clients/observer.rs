@@ -13,12 +13,13 @@ impl Caller {
         let (key, begun) = (self.choices.one_of(world.scenario.resources), world.now());
         if self.choices.one_in(2) {
             let result = counted!(world, Manager::holder(manager, key)).await;
-            world.state().check_duration(
-                client,
-                "holder",
-                begun,
-                millis(manager.config().operation_timeout()),
-            );
+
+            // After a failure, `lock_any` reads each of its resources, which can fill the window.
+            let may_have_waited = world.state().may_lack_room(client, begun);
+            let timeouts = if may_have_waited { 2 } else { 1 };
+            let bound = timeouts * millis(manager.config().operation_timeout());
+            world.state().check_duration(client, "holder", begun, bound);
+
             return world
                 .state()
                 .check_reported_holder(client, key, begun, &result);

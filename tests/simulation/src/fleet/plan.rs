@@ -199,8 +199,8 @@ impl Plan {
 
         match self.connection {
             _ if !self.is_undersized() => 10 + for_first_renewals,
-            // The backlog grows for the 10 s in which a manager takes it for a slow spell.
-            ConnectionKind::Own => 35,
+            // The backlog grows until the second round of late replies.
+            ConnectionKind::Own => 23,
             ConnectionKind::Stream | ConnectionKind::Multiplexed => 20,
         }
     }
@@ -214,7 +214,10 @@ impl Plan {
         let is_mostly_onset = is_short_and_steep || self.capacity < 3 * self.managers;
 
         match self.call {
-            _ if self.event != Event::Peak || is_mostly_onset => None,
+            _ if self.event != Event::Peak => None,
+            // Their late replies are wasted, so they are served only if the managers take turns.
+            Call::TryAcquire if is_mostly_onset && self.seconds >= 20 => Some(0.2),
+            _ if is_mostly_onset => None,
             // Probes pass no window, so only those are served that come before the backlog.
             Call::Probe => None,
             // Waiters also pay for their lines.

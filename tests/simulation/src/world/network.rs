@@ -273,9 +273,7 @@ impl State {
             .flat_map(|link| &link.late_replies)
             .any(|reply| reply.end <= self.now);
 
-        // If one of several nodes works, its reply to the delete of a failed attempt counts too.
-        let may_seem_late = had_late_reply || self.scenario.nodes > 1;
-        if may_seem_late { 4 } else { 8 }
+        if had_late_reply { 4 } else { 8 }
     }
 
     /// Returns how much later the client of a silent link may dial, because an earlier link was silent too, or

@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{CommandId, Instant, quorum};
+use redlock_core::{CommandId, Instant, NodeId, quorum};
 
-use crate::lease::window::{SharedWindow, SlotEnd, WaitKey, WindowSlot, WindowWaiter};
+use crate::lease::window::{LateAttempt, SharedWindow, SlotEnd, WaitKey, WindowSlot, WindowWaiter};
 use crate::runtime::lock;
 
 /// Where the last attempt of a lease is in the window.
@@ -17,8 +17,7 @@ use crate::runtime::lock;
 #[derive(Default)]
 pub(crate) struct Admission {
     state: AdmissionState,
-    /// Where and when an attempt has timed out, until the lease gets any reply.
-    timed_out: Option<(SharedWindow, Instant)>,
+    timed_out: Option<Box<TimedOut>>,
     /// The leases that have got room from this one. They are to be told outside the lock.
     admitted: Vec<Arc<dyn WindowWaiter>>,
 }
@@ -27,7 +26,8 @@ pub(crate) struct Admission {
 enum AdmissionState {
     #[default]
     Outside,
-    Waiting(SharedWindow, WaitKey),
+    /// With the end of the window's pause, if the lease has met one.
+    Waiting(SharedWindow, WaitKey, Option<Instant>),
     Inside(SharedWindow, WindowSlot, AwaitedReplies),
 }
 
@@ -37,6 +37,15 @@ struct AwaitedReplies {
     commands: Range<u64>,
     replies: usize,
     faults: usize,
+    may_stay_open: bool,
+}
+
+/// An attempt that has timed out, until a quorum has replied to any commands of its lease.
+struct TimedOut {
+    window: SharedWindow,
+    attempt: LateAttempt,
+    quorum: usize,
+    replied: Vec<NodeId>,
 }
 
 impl Admission {
@@ -54,11 +63,7 @@ impl Admission {
         shared: SharedWindow,
         waiter: impl FnOnce() -> (Instant, Arc<dyn WindowWaiter>),
     ) -> bool {
-        // The last attempt may have ended before its replies. If it keeps its room, the new one asks
-        // again when that is free.
-        if matches!(&self.state, AdmissionState::Inside(_, slot, _) if slot.is_prolonged()) {
-            return false;
-        }
+        // The last attempt may have ended before its replies.
         self.leave(now, SlotEnd::NoReply);
 
         let mut window = lock(&shared);
@@ -70,20 +75,26 @@ impl Admission {
 
         let (call_begun, lease) = waiter();
         let key = window.wait(call_begun, lease);
+
+        // In a pause, there may be no attempt in flight that would pass its room on.
+        self.admitted.extend(window.pop_admitted(now));
         drop(window);
-        self.state = AdmissionState::Waiting(shared, key);
+        self.state = AdmissionState::Waiting(shared, key, None);
         false
     }
 
     /// Enters the window if room is reserved for the attempt that waits. Returns whether it was.
     pub(crate) fn enter_if_admitted(&mut self, now: Instant, timeout: Duration) -> bool {
-        let AdmissionState::Waiting(shared, key) = &self.state else {
+        let AdmissionState::Waiting(shared, key, end_of_pause) = &mut self.state else {
             return false;
         };
 
-        let Some(slot) = lock(shared).take_reserved(*key, now, timeout) else {
+        let mut window = lock(shared);
+        let Some(slot) = window.take_reserved(*key, now, timeout) else {
+            *end_of_pause = window.end_of_pause(now, timeout);
             return false;
         };
+        drop(window);
 
         self.state = AdmissionState::Inside(Arc::clone(shared), slot, AwaitedReplies::default());
         true
@@ -91,19 +102,16 @@ impl Admission {
 
     /// Notes the commands of the attempt that has entered.
     #[inline]
-    pub(crate) const fn on_sent(&mut self, first: CommandId, nodes: usize) {
+    pub(crate) const fn on_sent(&mut self, first: CommandId, nodes: usize, may_stay_open: bool) {
         if let AdmissionState::Inside(_, _, awaited) = &mut self.state {
             awaited.commands = first.get()..first.get() + nodes as u64;
+            awaited.may_stay_open = may_stay_open;
         }
     }
 
     /// Takes the result of any command of the lease, and leaves the window if it ends the attempt.
     #[inline]
     pub(crate) fn on_result(&mut self, now: Instant, id: CommandId, is_reply: bool) {
-        if is_reply && let Some((window, timed_out_at)) = self.timed_out.take() {
-            lock(&window).on_late_reply(timed_out_at);
-        }
-
         if let AdmissionState::Inside(_, _, awaited) = &mut self.state
             && let Some(end) = awaited.count(id, is_reply)
         {
@@ -111,30 +119,62 @@ impl Admission {
         }
     }
 
-    /// Returns when [`on_timeout`](Self::on_timeout) is due.
+    /// Takes a reply to any command of the lease, and tells the window if the nodes are late.
+    #[inline]
+    pub(crate) fn on_reply_from(&mut self, now: Instant, node: NodeId) {
+        let Some(timed_out) = &mut self.timed_out else {
+            return;
+        };
+
+        if !timed_out.replied.contains(&node) {
+            timed_out.replied.push(node);
+        }
+
+        // A minority that works says nothing about the nodes that have caused the timeout.
+        if timed_out.replied.len() >= timed_out.quorum {
+            lock(&timed_out.window).on_late_reply(now, timed_out.attempt);
+            self.timed_out = None;
+        }
+    }
+
+    /// Returns when [`on_timeout`](Self::on_timeout) is due, or a pause ends.
     #[inline]
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match &self.state {
             AdmissionState::Inside(_, slot, _) => Some(slot.deadline()),
-            AdmissionState::Outside | AdmissionState::Waiting(..) => None,
+            AdmissionState::Waiting(_, _, end_of_pause) => *end_of_pause,
+            AdmissionState::Outside => None,
         }
     }
 
     /// Leaves the window if the attempt has had no replies in time, even if it stays open.
     pub(crate) fn on_timeout(&mut self, now: Instant) {
-        if let AdmissionState::Inside(window, slot, _) = &self.state
-            && now >= slot.deadline()
-        {
-            self.timed_out
-                .get_or_insert_with(|| (Arc::clone(window), now));
-            self.leave(now, SlotEnd::NoReply);
+        let AdmissionState::Inside(window, slot, awaited) = &self.state else {
+            return;
+        };
+        if now < slot.deadline() {
+            return;
         }
+
+        if self.timed_out.is_none() {
+            self.timed_out = Some(Box::new(TimedOut {
+                window: Arc::clone(window),
+                attempt: LateAttempt {
+                    sent_at: slot.sent_at(),
+                    timed_out_at: now,
+                    is_wasted: !awaited.may_stay_open,
+                },
+                quorum: quorum(awaited.nodes()),
+                replied: Vec::new(),
+            }));
+        }
+        self.leave(now, SlotEnd::NoReply);
     }
 
     /// Tells the window if the caller has gone while its attempt waited, as at the timeout of an
     /// HTTP request.
     pub(crate) fn on_abandoned(&self, now: Instant, timeout: Duration) {
-        if let AdmissionState::Waiting(shared, _) = &self.state {
+        if let AdmissionState::Waiting(shared, ..) = &self.state {
             lock(shared).prefer_newest(now, timeout);
         }
     }
@@ -153,7 +193,7 @@ impl Admission {
         let mut window;
         match &state {
             AdmissionState::Outside => return,
-            AdmissionState::Waiting(shared, key) => {
+            AdmissionState::Waiting(shared, key, _) => {
                 window = lock(shared);
                 window.cancel(*key);
             }
@@ -188,6 +228,10 @@ impl Drop for AdmittedLeases {
 }
 
 impl AwaitedReplies {
+    const fn nodes(&self) -> usize {
+        (self.commands.end - self.commands.start) as usize
+    }
+
     /// Counts a result. Returns how the attempt ends, if this decides it.
     #[inline]
     fn count(&mut self, id: CommandId, is_reply: bool) -> Option<SlotEnd> {
@@ -195,7 +239,7 @@ impl AwaitedReplies {
             return None;
         }
 
-        let nodes = (self.commands.end - self.commands.start) as usize;
+        let nodes = self.nodes();
         if is_reply {
             self.replies += 1;
             (self.replies >= quorum(nodes)).then_some(SlotEnd::Replied)

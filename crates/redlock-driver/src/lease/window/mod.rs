@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex};
 pub(crate) use self::read_slot::ReadSlot;
 use self::rules::AcquireWindow;
 pub(super) use self::rules::{SlotEnd, WaitKey, WindowSlot};
+pub(super) use self::size_rules::LateAttempt;
 use crate::node::Node;
 use crate::runtime::lock;
 

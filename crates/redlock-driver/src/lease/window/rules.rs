@@ -1,11 +1,12 @@
 //! Admits attempts while the window has room, and keeps the others in order. No I/O.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use redlock_core::Instant;
 
-use super::size_rules::{Sample, WindowSize};
+use super::size_rules::{LateAttempt, Sample, WindowSize};
 
 /// The attempts of a manager that are in flight to one server, and the leases `L` that wait.
 ///
@@ -20,6 +21,8 @@ pub(crate) struct AcquireWindow<L> {
     admitted: u64,
     /// Until then, most of the room goes to the newest calls.
     newest_first_until: Instant,
+    /// The last time in which no attempt is sent.
+    pause: Range<Instant>,
 }
 
 /// Orders the leases that wait. The oldest call is first, so a caller that has waited for its
@@ -36,7 +39,6 @@ pub(crate) struct WindowSlot {
     sent_at: Instant,
     timeout: Duration,
     in_flight: usize,
-    is_prolonged: bool,
 }
 
 /// Why an attempt leaves the window.
@@ -57,13 +59,14 @@ impl<L> AcquireWindow<L> {
             last_number: 0,
             admitted: 0,
             newest_first_until: Instant::EPOCH,
+            pause: Instant::EPOCH..Instant::EPOCH,
         }
     }
 
     /// Admits an attempt with this timeout, unless it has to wait.
     #[inline]
     pub(crate) fn try_enter(&mut self, now: Instant, timeout: Duration) -> Option<WindowSlot> {
-        if !self.waiting.is_empty() {
+        if !self.waiting.is_empty() || self.end_of_pause(now, timeout).is_some() {
             return None;
         }
 
@@ -115,12 +118,24 @@ impl<L> AcquireWindow<L> {
         now: Instant,
         timeout: Duration,
     ) -> Option<WindowSlot> {
-        if self.waiting.contains_key(&key) {
+        if self.waiting.contains_key(&key) || self.end_of_pause(now, timeout).is_some() {
             return None;
         }
 
         self.size.postpone_opening(now, timeout);
         Some(self.slot(now, timeout))
+    }
+
+    /// Returns until when an attempt pauses. A lease with reserved room must ask again then.
+    #[inline]
+    pub(crate) fn end_of_pause(&self, now: Instant, timeout: Duration) -> Option<Instant> {
+        if now >= self.pause.end {
+            return None;
+        }
+
+        // A call waits for room for one of its own timeouts, and a longer pause would fail it.
+        let end = self.pause.end.min(self.pause.start.saturating_add(timeout));
+        (now < end).then_some(end)
     }
 
     /// Gives most of the room to the newest calls for a while, because the oldest would end before
@@ -146,25 +161,30 @@ impl<L> AcquireWindow<L> {
                 self.size.on_reply(now, sample, self.in_flight);
             }
             // The reply was read before the timeout was judged, so this process was late.
-            SlotEnd::Replied if now > slot.deadline() => {}
+            SlotEnd::Replied => {}
             // A transport may give up a little early, so that it can name the cause.
-            _ if sample.took >= slot.timeout - slot.timeout / 8 => {
+            SlotEnd::NoReply if sample.took >= slot.timeout - slot.timeout / 8 => {
                 self.size.on_timeout(now, sample, self.in_flight);
                 self.size.postpone_opening(now, slot.timeout);
 
                 // The oldest calls have no time left for a late reply.
                 self.prefer_newest(now, slot.timeout);
+
+                // The server may not manage even one attempt from each client in each timeout.
+                if self.size.stays_late() && now >= self.pause.end {
+                    self.pause = now..now.saturating_add(slot.timeout);
+                }
             }
             // While a node is down, callers gather. They must not all be sent when it is back.
-            _ => self.size.postpone_opening(now, slot.timeout),
+            SlotEnd::NoReply => self.size.postpone_opening(now, slot.timeout),
         }
 
         self.in_flight -= 1;
     }
 
     /// Notes a reply for a lease whose attempt has left the window at its timeout.
-    pub(crate) fn on_late_reply(&mut self, timed_out_at: Instant) {
-        self.size.on_late_reply(timed_out_at);
+    pub(crate) fn on_late_reply(&mut self, now: Instant, attempt: LateAttempt) {
+        self.size.on_late_reply(now, attempt);
     }
 
     fn has_room(&self) -> bool {
@@ -176,27 +196,19 @@ impl<L> AcquireWindow<L> {
             sent_at: now,
             timeout,
             in_flight: self.in_flight,
-            is_prolonged: self.size.stays_late(),
         }
     }
 }
 
 impl WindowSlot {
+    pub(crate) const fn sent_at(&self) -> Instant {
+        self.sent_at
+    }
+
     /// Returns when the attempt leaves the window without its replies.
     #[inline]
     pub(crate) fn deadline(&self) -> Instant {
-        let timed_out_at = self.sent_at.saturating_add(self.timeout);
-        if self.is_prolonged {
-            timed_out_at.saturating_add(self.timeout)
-        } else {
-            timed_out_at
-        }
-    }
-
-    /// Returns whether the room is kept for a second timeout, unless the replies come. A server that
-    /// stays late may not manage even one attempt from each client in each timeout.
-    pub(crate) const fn is_prolonged(&self) -> bool {
-        self.is_prolonged
+        self.sent_at.saturating_add(self.timeout)
     }
 
     #[inline]
@@ -270,6 +282,38 @@ mod tests {
             });
 
         assert_eq!(sizes, [1_024, 2, 1_024, 3_072]);
+    }
+
+    /// Returns a window after two attempts with late replies, and a third that timed out at 2.5 s.
+    fn after_late_rounds(is_wasted: bool) -> AcquireWindow<char> {
+        let mut window = AcquireWindow::new();
+        for sent in [0, 1_000, 2_000] {
+            let slot = window.try_enter(at(sent), TIMEOUT).unwrap();
+            window.leave(at(sent + 500), slot, SlotEnd::NoReply);
+
+            let attempt = LateAttempt {
+                sent_at: at(sent),
+                timed_out_at: at(sent + 500),
+                is_wasted,
+            };
+            window.on_late_reply(at(sent + 600), attempt);
+        }
+        window
+    }
+
+    #[test]
+    fn wasted_attempts_cause_a_pause_of_one_timeout_at_most() {
+        let mut window = after_late_rounds(true);
+        let ends = [TIMEOUT / 2, TIMEOUT * 9].map(|it| window.end_of_pause(at(2_600), it));
+        assert_eq!(ends, [Some(at(2_750)), Some(at(3_000))]);
+
+        assert_eq!(fill(&mut window, 2_999).len(), 0);
+        assert_eq!(fill(&mut window, 3_000).len(), 1);
+    }
+
+    #[test]
+    fn open_attempts_cause_no_pause_in_a_slow_spell() {
+        assert_eq!(fill(&mut after_late_rounds(false), 2_600).len(), 1_024);
     }
 
     #[test]

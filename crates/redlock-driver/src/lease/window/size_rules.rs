@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use redlock_core::Instant;
+use redlock_core::{Config, Instant};
 
 use crate::request::MAX_WINDOW;
 
@@ -47,12 +47,26 @@ pub(super) struct Sample {
     pub(super) timeout: Duration,
 }
 
+/// An attempt whose nodes have replied after its timeout.
+#[derive(Clone, Copy)]
+pub(crate) struct LateAttempt {
+    pub(crate) sent_at: Instant,
+    pub(crate) timed_out_at: Instant,
+    /// It could not stay open, so the server has worked in vain.
+    pub(crate) is_wasted: bool,
+}
+
 /// For how long all replies have been late. A server that does not reply at all is not late.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Lateness {
     None,
-    Since(Instant),
-    /// For longer than [`MAX_SLOW_SPELL`].
+    /// With the times of the first late attempt.
+    Since {
+        timed_out_at: Instant,
+        replied_at: Instant,
+    },
+    /// For longer than [`MAX_SLOW_SPELL`], or for two rounds if the second was wasted. It ends when
+    /// the window has grown again.
     Lasting,
 }
 
@@ -111,7 +125,6 @@ impl WindowSize {
     #[inline]
     pub(super) fn on_reply(&mut self, now: Instant, sample: Sample, in_flight: usize) {
         self.last_reply = Some(sample);
-        self.lateness = Lateness::None;
 
         // An attempt that is alone shows a new round trip, unless the server has a backlog.
         let is_alone = sample.in_flight == 1 && matches!(self.state, SizeState::Open);
@@ -142,6 +155,12 @@ impl WindowSize {
                 }
             }
         }
+
+        // While a fleet pauses, some replies come in time although the overload goes on.
+        let is_recovering = self.stays_late() && self.size <= 2.0 * DRAINING_SIZE;
+        if !is_recovering {
+            self.lateness = Lateness::None;
+        }
     }
 
     /// Learns from an attempt that has timed out, while `in_flight` had no replies.
@@ -150,7 +169,7 @@ impl WindowSize {
         self.lateness = match self.lateness {
             // After a long calm, this timeout belongs to another fault.
             _ if has_lasted(self.opens_at) => Lateness::None,
-            Lateness::Since(since) if has_lasted(since) => Lateness::Lasting,
+            Lateness::Since { timed_out_at, .. } if has_lasted(timed_out_at) => Lateness::Lasting,
             unchanged => unchanged,
         };
 
@@ -163,23 +182,48 @@ impl WindowSize {
         match self.lateness {
             // The window has grown too far since the last late replies.
             Lateness::None if !matches!(self.state, SizeState::Open) => self.shrink(),
-            Lateness::Since(_) if attempts > FEW_ATTEMPTS / 2 => self.slow_down(DRAINING_SIZE),
+            Lateness::Since { .. } if attempts > FEW_ATTEMPTS / 2 => self.slow_down(DRAINING_SIZE),
             Lateness::Lasting => self.slow_down(MIN_SIZE),
-            Lateness::None | Lateness::Since(_) => {}
+            Lateness::None | Lateness::Since { .. } => {}
         }
     }
 
     /// Notes a reply for a lease whose attempt has timed out.
-    pub(super) fn on_late_reply(&mut self, timed_out_at: Instant) {
-        if self.lateness == Lateness::None {
-            self.lateness = Lateness::Since(timed_out_at);
+    pub(super) fn on_late_reply(&mut self, now: Instant, attempt: LateAttempt) {
+        match self.lateness {
+            Lateness::None => {
+                self.lateness = Lateness::Since {
+                    timed_out_at: attempt.timed_out_at,
+                    replied_at: now,
+                };
+            }
+            Lateness::Since { replied_at, .. } => {
+                // An attempt that was sent before the first late reply has waited in the same stall.
+                let is_second_round = attempt.sent_at >= replied_at;
+                // If only this lock's timeout is too short for the server, the others keep their room.
+                let is_late_for_all = now.saturating_since(attempt.sent_at) >= self.usual_timeout();
+
+                if attempt.is_wasted && is_second_round && is_late_for_all {
+                    self.lateness = Lateness::Lasting;
+                    self.shrink();
+                    self.slow_down(MIN_SIZE);
+                }
+            }
+            Lateness::Lasting => {}
         }
     }
 
-    /// Returns whether all replies have been late for longer than a slow spell lasts.
+    /// Returns whether the server is late even for the smallest windows.
     #[inline]
     pub(super) const fn stays_late(&self) -> bool {
         matches!(self.lateness, Lateness::Lasting)
+    }
+
+    fn usual_timeout(&self) -> Duration {
+        match self.last_reply {
+            Some(reply) => reply.timeout,
+            None => Config::default().operation_timeout(),
+        }
     }
 
     /// Limits the window. The client may be alone at its server, so unless the window has shrunk
