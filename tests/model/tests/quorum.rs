@@ -79,7 +79,7 @@ fn open_attempt() {
         timeout: 1,
         ..three(2, 2, holder, &coverage)
     };
-    verify(&setup, 597_883);
+    verify(&setup, 648_279);
 }
 
 #[test]

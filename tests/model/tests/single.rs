@@ -577,7 +577,11 @@ fn with_open_attempts(horizon: u8, holder: Plan, others: &[Plan]) -> Setup {
     Setup {
         ttl: 15,
         timeout: 1,
-        coverage: vec![Coverage::AcquiredOverdue, Coverage::AcquiredLater],
+        coverage: vec![
+            Coverage::AcquiredOverdue,
+            Coverage::AcquiredLater,
+            Coverage::Renewed,
+        ],
         ..Setup::new(1, horizon, [&[holder], others].concat())
     }
 }
@@ -587,7 +591,7 @@ fn with_open_attempts(horizon: u8, holder: Plan, others: &[Plan]) -> Setup {
 fn open_attempts() {
     verify(
         &with_open_attempts(5, Plan::once(), &[Plan::once()]),
-        25_348,
+        26_563,
     );
 }
 
@@ -596,7 +600,7 @@ fn open_attempts() {
 fn open_attempts_and_a_dead_connection() {
     let mut setup = with_open_attempts(6, Plan::once(), &[]);
     setup.faults.breaks = 1;
-    verify(&setup, 10_366);
+    verify(&setup, 10_666);
 }
 
 #[test]
@@ -610,7 +614,7 @@ fn open_attempts_and_late_timers() {
         timers: Timers::Late,
         ..with_open_attempts(6, holder, &[])
     };
-    verify(&setup, 5_639);
+    verify(&setup, 6_429);
 }
 
 /// Attempts are admitted at any time, or never.
