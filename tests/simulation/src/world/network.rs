@@ -266,14 +266,21 @@ impl State {
 
     /// Returns how many attempts of a client may time out together without shrinking its window.
     pub(crate) fn few_attempts(&self, client: usize) -> u64 {
-        let had_late_reply = self
+        let late_replies = self
             .links
             .iter()
             .filter(|link| link.client == client)
             .flat_map(|link| &link.late_replies)
-            .any(|reply| reply.end <= self.now);
+            .filter(|reply| reply.end <= self.now);
 
-        if had_late_reply { 4 } else { 8 }
+        let first_reply_at = late_replies.clone().map(|reply| reply.end).min();
+        let last_written_at = late_replies.map(|reply| reply.start).max();
+        match first_reply_at.zip(last_written_at) {
+            None => 8,
+            // After a second round of late replies, even a lone attempt may pause.
+            Some((replied_at, written_at)) if written_at >= replied_at => 0,
+            Some(_) => 4,
+        }
     }
 
     /// Returns how much later the client of a silent link may dial, because an earlier link was silent too, or
