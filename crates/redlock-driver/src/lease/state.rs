@@ -401,9 +401,6 @@ impl LockedLease {
         let mut names_resource = false;
         if let Some(command) = self.commands.remove(id) {
             names_resource = self.update_awaited(command.node, &reply);
-            if reply.is_ok() {
-                self.admission.on_reply_from(self.now, command.node);
-            }
 
             // A node that has certainly refused an acquire has no key with its token. Noting that
             // saves the delete when a failed attempt is cleaned up. It is not noted once the lease

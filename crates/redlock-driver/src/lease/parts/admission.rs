@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{CommandId, Instant, NodeId, quorum};
+use redlock_core::{CommandId, Instant, quorum};
 
 use crate::lease::window::{LateAttempt, SharedWindow, SlotEnd, WaitKey, WindowSlot, WindowWaiter};
 use crate::runtime::lock;
@@ -32,7 +32,7 @@ enum AdmissionState {
 }
 
 /// Counts the results of the commands of one attempt.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct AwaitedReplies {
     commands: Range<u64>,
     replies: usize,
@@ -40,12 +40,11 @@ struct AwaitedReplies {
     may_stay_open: bool,
 }
 
-/// An attempt that has timed out, until a quorum has replied to any commands of its lease.
+/// An attempt that has timed out, until its commands have their results.
 struct TimedOut {
     window: SharedWindow,
     attempt: LateAttempt,
-    quorum: usize,
-    replied: Vec<NodeId>,
+    awaited: AwaitedReplies,
 }
 
 impl Admission {
@@ -112,28 +111,19 @@ impl Admission {
     /// Takes the result of any command of the lease, and leaves the window if it ends the attempt.
     #[inline]
     pub(crate) fn on_result(&mut self, now: Instant, id: CommandId, is_reply: bool) {
+        if let Some(timed_out) = &mut self.timed_out
+            && let Some(end) = timed_out.awaited.count(id, is_reply)
+        {
+            if matches!(end, SlotEnd::Replied) {
+                lock(&timed_out.window).on_late_reply(now, timed_out.attempt);
+            }
+            self.timed_out = None;
+        }
+
         if let AdmissionState::Inside(_, _, awaited) = &mut self.state
             && let Some(end) = awaited.count(id, is_reply)
         {
             self.leave(now, end);
-        }
-    }
-
-    /// Takes a reply to any command of the lease, and tells the window if the nodes are late.
-    #[inline]
-    pub(crate) fn on_reply_from(&mut self, now: Instant, node: NodeId) {
-        let Some(timed_out) = &mut self.timed_out else {
-            return;
-        };
-
-        if !timed_out.replied.contains(&node) {
-            timed_out.replied.push(node);
-        }
-
-        // A minority that works says nothing about the nodes that have caused the timeout.
-        if timed_out.replied.len() >= timed_out.quorum {
-            lock(&timed_out.window).on_late_reply(now, timed_out.attempt);
-            self.timed_out = None;
         }
     }
 
@@ -164,8 +154,7 @@ impl Admission {
                     timed_out_at: now,
                     is_wasted: !awaited.may_stay_open,
                 },
-                quorum: quorum(awaited.nodes()),
-                replied: Vec::new(),
+                awaited: awaited.clone(),
             }));
         }
         self.leave(now, SlotEnd::NoReply);
@@ -228,10 +217,6 @@ impl Drop for AdmittedLeases {
 }
 
 impl AwaitedReplies {
-    const fn nodes(&self) -> usize {
-        (self.commands.end - self.commands.start) as usize
-    }
-
     /// Counts a result. Returns how the attempt ends, if this decides it.
     #[inline]
     fn count(&mut self, id: CommandId, is_reply: bool) -> Option<SlotEnd> {
@@ -239,7 +224,7 @@ impl AwaitedReplies {
             return None;
         }
 
-        let nodes = self.nodes();
+        let nodes = (self.commands.end - self.commands.start) as usize;
         if is_reply {
             self.replies += 1;
             (self.replies >= quorum(nodes)).then_some(SlotEnd::Replied)

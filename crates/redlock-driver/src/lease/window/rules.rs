@@ -182,7 +182,7 @@ impl<L> AcquireWindow<L> {
         self.in_flight -= 1;
     }
 
-    /// Notes a reply for a lease whose attempt has left the window at its timeout.
+    /// Notes the replies to an attempt that has left the window at its timeout.
     pub(crate) fn on_late_reply(&mut self, now: Instant, attempt: LateAttempt) {
         self.size.on_late_reply(now, attempt);
     }

@@ -188,7 +188,7 @@ impl WindowSize {
         }
     }
 
-    /// Notes a reply for a lease whose attempt has timed out.
+    /// Notes the replies to an attempt that has timed out.
     pub(super) fn on_late_reply(&mut self, now: Instant, attempt: LateAttempt) {
         match self.lateness {
             Lateness::None => {
