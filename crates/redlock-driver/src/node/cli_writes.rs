@@ -2,17 +2,16 @@
 //!
 //! They use the connection for leases, so behind sentinels their replies need the same evidence.
 
-use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use redlock_core::script::COMPARE_AND_DELETE;
 use redlock_core::{Cause, CauseKind, Fault, Reply};
 
 use super::Node;
+use super::read_grace::send_until_deadline;
 use crate::redis::Endpoint;
 use crate::request::{Description, Request, SendOptions};
-use crate::runtime::{Runtime, timeout};
+use crate::runtime::Runtime;
 
 #[doc(hidden)]
 impl Node {
@@ -63,15 +62,8 @@ impl Node {
         };
         let request = Request::script(script, &[key], &[argument], deadline, options);
 
-        let mut reply = pin!(self.send_and_wait(&request));
-        if let Some(reply) = timeout::timeout_at(runtime, deadline, &mut reply).await {
-            return reply;
-        }
-
-        // The node may know a more exact cause than a timeout.
-        self.handle_timeout();
-        reply
-            .now_or_never()
+        send_until_deadline(runtime, self, &request)
+            .await
             .unwrap_or_else(|| Err(Fault::Unknown(Cause::new(CauseKind::Timeout))))
     }
 }

@@ -26,7 +26,7 @@ use self::backend::{Backend, UserConnection};
 pub(crate) use self::diagnosis::explain_timeouts;
 pub use self::into_node::{Address, FnNode, IntoNode, SentinelNode};
 pub use self::memory::MemoryServer;
-pub(crate) use self::read_grace::ReadGrace;
+pub(crate) use self::read_grace::{ReadGrace, send_until_deadline};
 use self::spec::{NodeInner, NodeSpec};
 use self::transport::Transport;
 use crate::redis::{Connection, Endpoint};

@@ -1,9 +1,15 @@
 //! Postpones a caller's timeout while a reply may have arrived that this process has not read.
 
-use redlock_core::Instant;
+use std::pin::pin;
+use std::slice;
+
+use futures_util::FutureExt as _;
+use redlock_core::{Fault, Instant, Reply};
 
 use super::Node;
+use crate::request::Request;
 use crate::runtime::lag::{CATCH_UP_INTERVAL, CATCH_UP_TURNS, is_late};
+use crate::runtime::{Runtime, timeout};
 
 /// Counts how often one timeout was postponed.
 #[derive(Clone, Copy, Default)]
@@ -32,6 +38,28 @@ impl ReadGrace {
             None
         }
     }
+}
+
+/// Sends a request. Returns `None` if there is no reply by its deadline.
+pub(crate) async fn send_until_deadline(
+    runtime: &impl Runtime,
+    node: &Node,
+    request: &Request,
+) -> Option<Result<Reply, Fault>> {
+    let mut reply = pin!(node.send_and_wait(request));
+    let mut grace = ReadGrace::default();
+
+    let mut next_check = Some(request.deadline);
+    while let Some(at) = next_check {
+        if let Some(result) = timeout::timeout_at(runtime, at, &mut reply).await {
+            return Some(result);
+        }
+        next_check = grace.postpone(runtime.now(), request.deadline, slice::from_ref(node));
+    }
+
+    // If the node fails the request itself, its fault says why there is no reply.
+    node.handle_timeout();
+    reply.now_or_never()
 }
 
 /// Ends the wait for a node whose task does not run at all, because its thread is blocked.

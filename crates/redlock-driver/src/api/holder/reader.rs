@@ -1,11 +1,10 @@
 //! Reads one key at all nodes.
 
 use std::pin::pin;
-use std::slice;
 use std::sync::Arc;
 
+use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt as _, StreamExt as _};
 use redlock_core::{
     Cause, CauseKind, ConfigError, Error, Fault, HolderUnknown, Instant, KeyReading, LeaseSpec,
     Reply, Verdict,
@@ -13,9 +12,9 @@ use redlock_core::{
 
 use super::Holder;
 use crate::lease::Context;
-use crate::node::{Node, ReadGrace};
+use crate::node::{Node, send_until_deadline};
 use crate::request::{NodeState, Request};
-use crate::runtime::{Runtime, cooperative, fork, timeout};
+use crate::runtime::{Runtime, cooperative, fork};
 
 pub(crate) type HolderResult = Result<Option<Holder>, Error>;
 
@@ -178,26 +177,4 @@ impl<R: Runtime> HolderReader<R> {
             Ok(())
         }
     }
-}
-
-/// Sends a request. Returns `None` if there is no reply by its deadline.
-pub(crate) async fn send_until_deadline(
-    runtime: &impl Runtime,
-    node: &Node,
-    request: &Request,
-) -> Option<Result<Reply, Fault>> {
-    let mut reply = pin!(node.send_and_wait(request));
-    let mut grace = ReadGrace::default();
-
-    let mut next_check = Some(request.deadline);
-    while let Some(at) = next_check {
-        if let Some(result) = timeout::timeout_at(runtime, at, &mut reply).await {
-            return Some(result);
-        }
-        next_check = grace.postpone(runtime.now(), request.deadline, slice::from_ref(node));
-    }
-
-    // If the node fails the request itself, its fault says why there is no reply.
-    node.handle_timeout();
-    reply.now_or_never()
 }

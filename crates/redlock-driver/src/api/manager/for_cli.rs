@@ -6,8 +6,7 @@ use futures_util::future::{join, join_all};
 use redlock_core::{Cause, CauseKind, Error, Instant, Problem, Reply};
 
 use super::Manager;
-use crate::api::holder::reader::send_until_deadline;
-use crate::node::Node;
+use crate::node::{Node, send_until_deadline};
 use crate::request::{MANAGER_LEN, Request};
 use crate::runtime::Runtime;
 
