@@ -165,13 +165,10 @@ impl WindowSize {
 
     /// Learns from an attempt that has timed out, while `in_flight` had no replies.
     pub(super) fn on_timeout(&mut self, now: Instant, sample: Sample, in_flight: usize) {
-        let has_lasted = |since| now.saturating_since(since) >= MAX_SLOW_SPELL;
-        self.lateness = match self.lateness {
-            // After a long calm, this timeout belongs to another fault.
-            _ if has_lasted(self.opens_at) => Lateness::None,
-            Lateness::Since { timed_out_at, .. } if has_lasted(timed_out_at) => Lateness::Lasting,
-            unchanged => unchanged,
-        };
+        // After a long calm, this timeout belongs to another fault.
+        if now.saturating_since(self.opens_at) >= MAX_SLOW_SPELL {
+            self.lateness = Lateness::None;
+        }
 
         let attempts = sample.in_flight.max(in_flight);
         if attempts > FEW_ATTEMPTS {
@@ -197,15 +194,26 @@ impl WindowSize {
                     replied_at: now,
                 };
             }
-            Lateness::Since { replied_at, .. } => {
+            Lateness::Since {
+                timed_out_at,
+                replied_at,
+            } => {
                 // An attempt that was sent before the first late reply has waited in the same stall.
                 let is_second_round = attempt.sent_at >= replied_at;
                 // If only this lock's timeout is too short for the server, the others keep their room.
                 let is_late_for_all = now.saturating_since(attempt.sent_at) >= self.usual_timeout();
 
-                if attempt.is_wasted && is_second_round && is_late_for_all {
-                    self.lateness = Lateness::Lasting;
+                if !is_second_round || !is_late_for_all {
+                    return;
+                }
+
+                if attempt.is_wasted {
                     self.shrink();
+                }
+
+                let has_lasted = now.saturating_since(timed_out_at) >= MAX_SLOW_SPELL;
+                if attempt.is_wasted || has_lasted {
+                    self.lateness = Lateness::Lasting;
                     self.slow_down(MIN_SIZE);
                 }
             }
