@@ -201,6 +201,12 @@ impl Plan {
             _ if !self.is_undersized() => 10 + for_first_renewals,
             // The backlog grows until the second round of late replies.
             ConnectionKind::Own => 23,
+            // Clients cannot see what a dial costs there, so the largest fleets may relapse once.
+            ConnectionKind::Multiplexed
+                if self.has_sidecar && 2 * self.capacity < 3 * self.managers =>
+            {
+                45
+            }
             ConnectionKind::Stream | ConnectionKind::Multiplexed => 20,
         }
     }
