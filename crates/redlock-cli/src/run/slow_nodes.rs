@@ -36,7 +36,10 @@ pub(super) async fn acquire(
     let attempts_stay_open = manager.await_replies_until(manager.now().saturating_add(limit));
 
     let mut result = wanted.acquire_once(None).await;
-    let mut retry = None;
+
+    // An attempt that has stayed open reports only how it has ended, and not the stall before that.
+    let has_stayed_open = attempts_stay_open && started.elapsed() >= config.operation_timeout();
+    let mut retry = has_stayed_open.then_some(Retry::Interrupted);
 
     while let Err(Error::NotAcquired(failure)) = &result {
         retry = next_retry(retry, failure);

@@ -1,5 +1,6 @@
 //! Tests that a job with `--at-least` runs exactly once, with the default timeouts.
 
+use std::time::Duration;
 use std::{env, fs, thread};
 
 use redlock_tests::harness::{
@@ -95,21 +96,14 @@ fn job_runs_once_although_the_connection_of_the_winner_breaks() {
 #[test]
 fn job_runs_once_although_the_server_restarts_before_its_reply() {
     for_each_round(|server, files| {
-        let mut admin = server.connection();
-        redis::cmd("CLIENT")
-            .arg(&["PAUSE", "600000", "WRITE"])
-            .exec(&mut admin)
-            .unwrap();
-        let mut machine = start(&server.url(), files, &["--at-least=10m"]);
-        wait_until("the attempt has arrived", HANG_LIMIT, || {
-            let info: String = redis::cmd("INFO").arg("clients").query(&mut admin).unwrap();
-            !info.contains("blocked_clients:0")
-        });
+        restart_before_reply(server, files, ms(0));
+    });
+}
 
-        server.kill();
-        thread::sleep(ms(700));
-        server.restart();
-        machine.finish().succeeded();
+#[test]
+fn job_runs_once_although_the_server_stalls_and_then_restarts() {
+    for_each_round(|server, files| {
+        restart_before_reply(server, files, ms(800));
     });
 }
 
@@ -191,6 +185,26 @@ fn retries_during_a_failover_end_with_at_least() {
 
     assert_eq!(late.finish().code, 69, "{}", short.read("log"));
     assert_eq!(patient.finish().code, 0, "{}", long.read("log"));
+}
+
+/// Runs the job on a server that leaves its attempt unanswered for `stall`, and then restarts.
+fn restart_before_reply(server: &Server, files: &Files, stall: Duration) {
+    let mut admin = server.connection();
+    redis::cmd("CLIENT")
+        .arg(&["PAUSE", "600000", "WRITE"])
+        .exec(&mut admin)
+        .unwrap();
+    let mut machine = start(&server.url(), files, &["--at-least=10m"]);
+    wait_until("the attempt has arrived", HANG_LIMIT, || {
+        let info: String = redis::cmd("INFO").arg("clients").query(&mut admin).unwrap();
+        !info.contains("blocked_clients:0")
+    });
+
+    thread::sleep(stall);
+    server.kill();
+    thread::sleep(ms(700));
+    server.restart();
+    machine.finish().succeeded();
 }
 
 /// Starts a machine whose key is set, while the relay holds the reply back.
