@@ -135,10 +135,6 @@ impl State {
         self.links[link].is_silent |= fault == Some(CommandFault::Silence);
         if self.links[link].is_silent {
             self.note_link(link, format_args!("{} is lost", Readable(&words)));
-            if words[0] == "WAIT" {
-                self.links[link].wait_lost_at = Some(self.now);
-            }
-
             // A handshake that hangs ends as late as a dial that hangs, and the pause before the next dial follows.
             let handshake = if self.links[link].executed == 0 {
                 500
