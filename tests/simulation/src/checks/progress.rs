@@ -41,6 +41,7 @@ impl State {
 
     /// Returns the limit of a call that usually ends within `bound`. If the primary fails while a
     /// sentinel is missing, the call begins again for 3 s, as in a failover that this one leads.
+    /// If the confirmation of the replicas is lost too, it does so for 30 s.
     fn with_wait_for_leader(&self, client: usize, begun: Millis, bound: Millis) -> Millis {
         if self.scenario.sentinels.is_none() {
             return bound;
@@ -48,7 +49,10 @@ impl State {
 
         let has_fault = |server: usize| self.faulty_until[client][server] > begun;
         if has_fault(0) && SENTINELS.into_iter().any(has_fault) {
-            bound + 3_000 + bound
+            let mut links = self.links.iter().filter(|link| link.client == client);
+            let lacks_confirmation = links.any(|link| link.wait_lost_at >= Some(begun));
+            let repeats_for = if lacks_confirmation { 30_000 } else { 3_000 };
+            bound + repeats_for + bound
         } else {
             bound
         }
@@ -65,7 +69,7 @@ impl State {
         };
 
         let has_many_attempts =
-            scenario.clients[client].callers * attempts_per_call > self.few_attempts(client);
+            scenario.clients[client].callers * attempts_per_call > self.few_attempts(client, since);
         has_many_attempts && self.disturbed_nodes(client, since) > scenario.nodes / 2
     }
 

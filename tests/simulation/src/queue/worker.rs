@@ -306,7 +306,7 @@ impl Worker {
             self.ledger().claims.get_mut(&client).unwrap()[place] = self.world.now();
         }
 
-        let few_attempts = self.world.state().few_attempts(client);
+        let few_attempts = self.world.state().few_attempts(client, begun);
         let is_one_of_many = claim.is_some() && self.ledger().most_claims[&client] > few_attempts;
         let text = format!("client {client}: {name} = {result:?}");
         let mut state = self.world.state();

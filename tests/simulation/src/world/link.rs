@@ -24,6 +24,8 @@ pub(crate) struct Link {
     pub(crate) executed: u64,
     /// When the client has last read bytes from it.
     pub(crate) read_at: Millis,
+    /// When the last `WAIT` was lost.
+    pub(crate) wait_lost_at: Option<Millis>,
     /// From the write to the arrival of each reply that takes longer than the shortest timeout.
     pub(super) late_replies: Vec<Range<Millis>>,
     pub(super) kind: LinkKind,

@@ -8,7 +8,7 @@ use redlock_tests::harness::read_request;
 use super::digest::Traffic;
 use super::link::{Event, Link, LinkKind, SentCommand};
 use super::protocol::{Readable, Script};
-use super::state::State;
+use super::state::{BACKGROUND_PAUSE, State};
 use crate::choices::Millis;
 use crate::scenario::{CommandFault, Focus};
 
@@ -135,6 +135,10 @@ impl State {
         self.links[link].is_silent |= fault == Some(CommandFault::Silence);
         if self.links[link].is_silent {
             self.note_link(link, format_args!("{} is lost", Readable(&words)));
+            if words[0] == "WAIT" {
+                self.links[link].wait_lost_at = Some(self.now);
+            }
+
             // A handshake that hangs ends as late as a dial that hangs, and the pause before the next dial follows.
             let handshake = if self.links[link].executed == 0 {
                 500
@@ -264,8 +268,9 @@ impl State {
         }
     }
 
-    /// Returns how many attempts of a client may time out together without shrinking its window.
-    pub(crate) fn few_attempts(&self, client: usize) -> u64 {
+    /// Returns how many attempts of a client may time out together without shrinking its window,
+    /// from `since` on.
+    pub(crate) fn few_attempts(&self, client: usize, since: Millis) -> u64 {
         let late_replies = self
             .links
             .iter()
@@ -273,12 +278,15 @@ impl State {
             .flat_map(|link| &link.late_replies)
             .filter(|reply| reply.end <= self.now);
 
+        let is_recent = late_replies
+            .clone()
+            .any(|reply| since < reply.end + BACKGROUND_PAUSE);
         let first_reply_at = late_replies.clone().map(|reply| reply.end).min();
         let last_written_at = late_replies.map(|reply| reply.start).max();
         match first_reply_at.zip(last_written_at) {
             None => 8,
             // After a second round of late replies, even a lone attempt may pause.
-            Some((replied_at, written_at)) if written_at >= replied_at => 0,
+            Some((replied_at, written_at)) if is_recent && written_at >= replied_at => 0,
             Some(_) => 4,
         }
     }
