@@ -32,7 +32,7 @@ use crate::queue::{Queue, replicas_argument, unexpected};
 /// With their feature `claims`, the adapters have this type without a parameter, such as
 /// `redlock_tokio::claims::Claims`.
 pub struct Claims<R> {
-    name: Arc<str>,
+    pub(crate) name: Arc<str>,
     pub(crate) queue: Arc<Queue<R>>,
     /// Its leases go to the queue, and not to keys of their own.
     pub(crate) manager: Manager<R>,

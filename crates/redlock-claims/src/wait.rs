@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::select;
-use redlock_driver::{Error as LeaseError, Reply, Runtime};
+use redlock_driver::{Error as LeaseError, Instant, Reply, Runtime};
 
 use crate::claim::Claim;
 use crate::claims::Claims;
@@ -26,6 +26,8 @@ impl<R: Runtime> Claims<R> {
     /// reached is asked again as long as there is time. The last [`try_claim`](Self::try_claim) may
     /// begin when `patience` ends, and each of its requests has the operation timeout.
     ///
+    /// If the replies to several claims in a row are late, the worker backs off for up to 4 s.
+    ///
     /// Idle processes wait in line, so an item wakes one of them. One that is killed delays an item
     /// by up to 1.6 s with the default settings. If the user may not run `SET` and `DEL`, there is
     /// no line, and each item wakes all of them.
@@ -41,7 +43,7 @@ impl<R: Runtime> Claims<R> {
         let runtime = scripts.runtime();
         let end = runtime.now().saturating_add(patience);
 
-        let mut claimed = self.try_claim().await;
+        let mut claimed = self.claim_after_backoff(end).await;
         if is_final(&claimed) || runtime.now() >= end {
             return claimed;
         }
@@ -50,7 +52,7 @@ impl<R: Runtime> Claims<R> {
         let mut turn = self.turn.try_lock();
         if turn.is_none() {
             turn = within(scripts, end, self.turn.lock()).await;
-            claimed = self.try_claim().await;
+            claimed = self.claim_after_backoff(end).await;
         }
 
         let mut waiter = scripts.idle_waiter(&self.queue.keys.added, self.config());
@@ -78,7 +80,7 @@ impl<R: Runtime> Claims<R> {
             };
             waiter = scripts.in_task(wait).await.ok_or(LeaseError::NoRuntime)?;
 
-            claimed = self.try_claim().await;
+            claimed = self.claim_after_backoff(end).await;
         }
 
         // Only the first in line learns of new items. If several have come, it wakes the others.
@@ -91,6 +93,17 @@ impl<R: Runtime> Claims<R> {
         }
 
         claimed
+    }
+
+    /// Claims once, at `end` at the latest. After an overload, a fleet of workers that all resumed at
+    /// once would make the server late again.
+    async fn claim_after_backoff(&self, end: Instant) -> Result<Option<Claim<R>>, Error> {
+        if let Some(end_of_backoff) = self.manager.end_of_backoff(&self.name) {
+            let resume_at = end_of_backoff.min(end);
+            within(&self.queue.scripts, resume_at, self.manager.closing()).await;
+        }
+
+        self.try_claim().await
     }
 
     /// Wakes a waiting process for each item that can be claimed.

@@ -55,6 +55,12 @@ impl<R> Context<R> {
         self.can_reconnect
     }
 
+    /// Returns the end of the backoff in the window of this resource.
+    pub(crate) fn end_of_backoff(&self, resource: &str) -> Instant {
+        let window = self.windows.get(&self.nodes, resource);
+        lock(&window).end_of_backoff()
+    }
+
     /// Fails in a forked child of the process that has used the nodes.
     pub(crate) fn check_process(&self) -> Result<(), Error> {
         if self.nodes.iter().any(Node::is_inherited) {

@@ -77,6 +77,19 @@ fn recovers_under_a_cpu_quota() {
 }
 
 #[test]
+fn workers_recover_from_a_cold_start() {
+    check(Plan {
+        managers: 534,
+        call: Call::Queue,
+        capacity: 1_602,
+        load: 23,
+        event: Event::ColdStart,
+        seconds: 0,
+        ..Plan::STALL
+    });
+}
+
+#[test]
 fn reads_are_served_in_a_peak() {
     check(Plan {
         managers: 4,

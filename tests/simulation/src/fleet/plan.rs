@@ -190,15 +190,8 @@ impl Plan {
 
     /// Returns how long after the end of the event the ordinary rate must be back.
     pub(super) const fn recovery_seconds(&self) -> u64 {
-        // After a cold start, all leases are renewed in second 10, on connections that have been idle since. That
-        // meets the end of the backlog from the scripts of the workers.
-        let for_first_renewals = match (self.event, self.call) {
-            (Event::ColdStart, Call::Queue) => 1,
-            _ => 0,
-        };
-
         match self.connection {
-            _ if !self.is_undersized() => 10 + for_first_renewals,
+            _ if !self.is_undersized() => 10,
             // The backlog grows until the second round of late replies.
             ConnectionKind::Own => 23,
             // Clients cannot see what a dial costs there, so the largest fleets may relapse once.

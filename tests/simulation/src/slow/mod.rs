@@ -5,6 +5,7 @@ mod close;
 mod holder;
 mod incidents;
 pub(crate) mod open_attempts;
+mod workers;
 
 use redlock_core::Config;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
-use redlock_core::{Config, ConfigError, Error, Event, LeaseSpec};
+use redlock_core::{Config, ConfigError, Error, Event, Instant, LeaseSpec};
 
 use crate::api::holder::{Holder, HolderReader, HolderWatch};
 use crate::api::lock::acquire::Acquirer;
@@ -448,6 +448,18 @@ impl<R: Runtime> Manager<R> {
     #[doc(hidden)]
     pub fn closing(&self) -> impl Future<Output = ()> + Send + 'static + use<R> {
         self.inner.context.leases.closing().map(drop)
+    }
+
+    /// Returns until when a worker that can wait should not claim from this queue, because the
+    /// replies to the claims of this manager stay late.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn end_of_backoff(&self, queue: &str) -> Option<Instant> {
+        // In a forked child, a thread of the parent may hold the window's mutex.
+        self.check_process().ok()?;
+
+        let end = self.inner.context.end_of_backoff(queue);
+        (self.runtime().now() < end).then_some(end)
     }
 
     /// Makes a manager for a queue, on the same runtime. It is closed together with this one.

@@ -23,6 +23,7 @@ pub(crate) struct AcquireWindow<L> {
     newest_first_until: Instant,
     /// The last time in which no attempt is sent.
     pause: Range<Instant>,
+    end_of_backoff: Instant,
 }
 
 /// Orders the leases that wait. The oldest call is first, so a caller that has waited for its
@@ -60,6 +61,7 @@ impl<L> AcquireWindow<L> {
             admitted: 0,
             newest_first_until: Instant::EPOCH,
             pause: Instant::EPOCH..Instant::EPOCH,
+            end_of_backoff: Instant::EPOCH,
         }
     }
 
@@ -185,6 +187,17 @@ impl<L> AcquireWindow<L> {
     /// Notes the replies to an attempt that has left the window at its timeout.
     pub(crate) fn on_late_reply(&mut self, now: Instant, attempt: LateAttempt) {
         self.size.on_late_reply(now, attempt);
+
+        if self.size.stays_late() {
+            let overdue_for = now.saturating_since(attempt.timed_out_at);
+            self.end_of_backoff = now.saturating_add(overdue_for.min(MAX_BACKOFF));
+        }
+    }
+
+    /// Returns until when the workers of a queue should spare a server that stays late. The window
+    /// does not enforce that, because it would fail the calls that cannot wait.
+    pub(crate) const fn end_of_backoff(&self) -> Instant {
+        self.end_of_backoff
     }
 
     fn has_room(&self) -> bool {
@@ -223,6 +236,9 @@ impl WindowSlot {
 
 /// One of this many admissions is always for the oldest call, so that a standby does not starve.
 const OLDEST_INTERVAL: u64 = 8;
+
+/// A worker may notice this much later that its server has caught up.
+const MAX_BACKOFF: Duration = Duration::from_secs(4);
 
 #[cfg(test)]
 mod tests {
@@ -309,6 +325,24 @@ mod tests {
 
         assert_eq!(fill(&mut window, 2_999).len(), 0);
         assert_eq!(fill(&mut window, 3_000).len(), 1);
+    }
+
+    #[test]
+    fn backoff_begins_with_the_second_late_round_and_follows_the_lateness() {
+        let mut window = AcquireWindow::<char>::new();
+
+        let ends = [(0, 3_000), (3_000, 3_600), (4_000, 20_000)].map(|(sent, replied)| {
+            let attempt = LateAttempt {
+                sent_at: at(sent),
+                timed_out_at: at(sent + 500),
+                is_wasted: true,
+            };
+            window.on_late_reply(at(replied), attempt);
+            window.end_of_backoff()
+        });
+
+        assert_eq!(ends, [Instant::EPOCH, at(3_700), at(24_000)]);
+        assert!(window.try_enter(at(20_000), TIMEOUT).is_some());
     }
 
     #[test]
