@@ -160,6 +160,7 @@ mod tests {
             ("AnyLock", include_str!("locks/any.rs"), any_lock_methods!()),
         ];
         for (name, source, table) in types {
+            let source = source.replace("    #[must_use]\n", "");
             let source = source.replace("#[doc(hidden)]\n    pub ", "");
             let methods: Vec<&str> = source
                 .lines()
