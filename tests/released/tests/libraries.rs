@@ -69,6 +69,8 @@ mod released_tokio {
     mod closing_events;
     #[path = "4d590fb/crates/redlock-tokio/tests/stopped_runtime/mod.rs"]
     mod stopped_runtime;
+    #[path = "8cc91fd/crates/redlock-tokio/tests/in_memory/late_replies.rs"]
+    mod late_replies;
 }
 
 #[rustfmt::skip]
