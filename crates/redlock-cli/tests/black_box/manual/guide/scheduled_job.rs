@@ -23,7 +23,7 @@ const WAITING: usize = 2;
 fn site() -> Option<(Site, Receiver<()>)> {
     let site = Site::start()?;
     let monitor = TcpListener::bind("127.0.0.1:0").unwrap();
-    let [_backup, script] = blocks(PAGE, "sh");
+    let [_backup, _line, script] = blocks(PAGE, "sh");
     assert!(script.contains("https://monitor.example/"));
     let url = format!("http://{}/", monitor.local_addr().unwrap());
     site.install(
@@ -119,14 +119,60 @@ fn pod_runs_the_job_after_its_first_connections_were_refused() {
     assert_eq!(site.steps(), "report");
 }
 
+/// Returns a site that has last night's backup, and the line that replaces it. The dump stops
+/// halfway at the step `pause`.
+fn site_with_backup() -> Option<(Site, String)> {
+    let site = Site::start()?;
+    let [script, line, _report] = blocks(PAGE, "sh");
+    site.install(
+        "backup",
+        &script.replace("/mnt/shared/", &site.files.text("")),
+    );
+    site.install_step("pause");
+    // Like many programs, the dump exits with 0 when it is told to stop.
+    site.install(
+        "dump",
+        "#!/bin/sh -e\ntrap 'exit 0' TERM; echo first; pause; echo last",
+    );
+    site.run("echo old | gzip >backup.gz").succeeded();
+
+    Some((site, format!("unset REDLOCK_PASSWORD; {line}")))
+}
+
+#[test]
+fn failed_dump_leaves_the_last_backup() {
+    let Some((site, line)) = site_with_backup() else {
+        return;
+    };
+    site.write("pause.fails", "");
+
+    assert_eq!(site.run(&line).code, 3);
+    assert_eq!(
+        site.run("ls backup.*; gzip -dc backup.gz").succeeded(),
+        "backup.gz\nold\n"
+    );
+}
+
+#[test]
+fn lost_lease_leaves_the_last_backup() {
+    let Some((site, line)) = site_with_backup() else {
+        return;
+    };
+    site.write("pause.waits", "");
+    let mut job = site.spawn(&line);
+    site.files.await_line("steps");
+
+    site.server.del("lock:backup");
+
+    assert_eq!(job.finish().code, 76);
+    assert_eq!(site.run("gzip -dc backup.gz").succeeded(), "old\n");
+}
+
 #[test]
 fn competing_lines_with_a_pipe_leave_a_whole_backup() {
-    let Some(site) = Site::start() else { return };
-    let [line, _script] = blocks(PAGE, "sh");
-    let line = line.replace("/mnt/shared/", &site.files.text(""));
-    let line = format!("unset REDLOCK_PASSWORD; {line}");
-    site.install_step("pause");
-    site.install("dump", "#!/bin/sh\necho first; pause; echo last");
+    let Some((site, line)) = site_with_backup() else {
+        return;
+    };
 
     site.write("pause.waits", "");
     let mut machines = [site.spawn(&line), site.spawn(&line)];
