@@ -35,12 +35,13 @@ async fn example() -> Result<(), Box<dyn StdError>> {
         // ticks are skipped, so two jobs never overlap.
         .max_hold(PERIOD * 3)
         // The resource stays locked for half a period, even if the job was short. A process whose clock is late acquires
-        // then, finds it locked, and does not run the tick again. So clocks may differ by half a period, less the half
-        // second in which a process retries.
+        // then, finds it locked, and does not run the tick again. So clocks may differ by half a period, less the time
+        // in which a process retries: half a second, and three timeouts more if Redis stalls.
         .hold_at_least(PERIOD / 2)
         // All processes acquire at the same moment. Three nodes may each vote for another process, so that none has a
-        // majority and another attempt is needed. With one node, one process always wins.
-        .attempts(if urls.len() == 1 { 1 } else { 4 })
+        // majority and another attempt is needed. One node needs further attempts too: if it stalls at the
+        // tick, the first attempt of every process times out.
+        .attempts(4)
         .retry_delay(Duration::from_millis(100))
         .build()?;
     let manager = match urls.as_slice() {

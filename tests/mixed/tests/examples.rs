@@ -16,6 +16,9 @@
 #[path = "../../released/tests/support/mod.rs"]
 mod support;
 
+use std::thread;
+use std::time::Duration;
+
 use redlock_tests::harness::{Server, own_servers};
 use support::Program;
 
@@ -75,6 +78,30 @@ fn cron_skips_a_tick_that_is_taken_and_runs_a_later_one() {
     example.interrupt();
     example.await_line("has given back everything");
     example.finish();
+}
+
+#[test]
+fn cron_runs_a_tick_at_which_its_only_server_stalls() {
+    const PERIOD_MS: u64 = 4_000;
+    let Some(nodes) = own_servers(1) else { return };
+    let stall_past_the_next_tick = || {
+        let (seconds, micros): (u64, u64) = redis::cmd("TIME")
+            .query(&mut nodes[0].connection())
+            .unwrap();
+        let since_tick = (seconds * 1_000 + micros / 1_000) % PERIOD_MS;
+        let stall = Duration::from_millis(PERIOD_MS - since_tick + 350);
+        nodes[0].pause_all(stall);
+        thread::sleep(stall + Duration::from_millis(PERIOD_MS / 2));
+    };
+
+    thread::scope(|scope| {
+        let first_job = scope.spawn(|| {
+            start(env!("CARGO_BIN_EXE_example-cron"), &nodes).await_line(": process ");
+        });
+        while !first_job.is_finished() {
+            stall_past_the_next_tick();
+        }
+    });
 }
 
 #[test]

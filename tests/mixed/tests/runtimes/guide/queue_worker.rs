@@ -271,6 +271,23 @@ fn wrong_password_ends_the_worker() {
 }
 
 #[test]
+fn worker_waits_for_a_redis_that_starts_later() {
+    let Some(site) = Site::start(printed::MAIN) else {
+        return;
+    };
+    site.server.shut_down();
+
+    let worker = site.spawn();
+    site.await_text("refused");
+    site.server.restart();
+
+    let producer = Producer::new(&site);
+    producer.upload(&site, 1, Some(PNG));
+    producer.await_counts([1, 0, 0]);
+    worker.stop();
+}
+
+#[test]
 fn three_workers_outlive_an_item_that_panics() {
     let Some(site) = Site::start(later::MAIN) else {
         return;
