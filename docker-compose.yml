@@ -11,13 +11,13 @@
 x-redis: &redis
   image: redis:7.0
   restart: unless-stopped
-  # Persistence decides what a restart does to the locks.
+  # Persistence decides what a restart does to the locks. These settings are for a new server: one that already has
+  # data would start empty with them. docs/operations.md has the steps for that.
   #
   # --appendonly yes          every write goes to a log, so that a restarted node remembers its locks
   # --appendfsync always      and the log reaches the disk before the client gets its answer. With `everysec`
   #                           a power cut can forget the last seconds of locks, and a crash of the process
-  #                           those that it held back while the disk was slow: then keep the node down for
-  #                           one full ttl before it votes again.
+  #                           those that it held back while the disk was slow: clients then need a restart guard.
   # --save ""                 no snapshots beside the log; they would add nothing here.
   # --maxmemory-policy noeviction
   #                           a lock that the server evicts under memory pressure is a lock given to two.

@@ -185,7 +185,10 @@ pub(crate) fn reload_certificates(server: &Server) {
 
 /// Returns the rights on sentinels that the manual lists.
 pub(crate) fn sentinel_rights() -> &'static str {
-    acl_rules("on ").split_once(">PASSWORD ").unwrap().1
+    acl_rules("on >PASSWORD resetchannels")
+        .split_once(">PASSWORD ")
+        .unwrap()
+        .1
 }
 
 /// Runs a command, whose words are separated by spaces.
@@ -208,6 +211,6 @@ fn reconnect<'a>(load: &Load, servers: impl IntoIterator<Item = &'a Server>) {
 }
 
 /// The rights that the manual lists for leases, waking, replicas, Sentinel, Cluster and queues.
-const SERVER_RIGHTS: &str = "~* resetchannels -@all +set +eval +evalsha +get +del +pexpire +exists +incr +psetex +pttl \
+pub(crate) const SERVER_RIGHTS: &str = "~* resetchannels -@all +set +eval +evalsha +get +del +pexpire +exists +incr +psetex +pttl \
     +mget +client|tracking +wait +client|id +role +cluster|slots +asking \
     +time +hexists +hget +hmget +hset +hdel +rpush +lpush +llen +lindex +lrem +zadd +zrem +zrange +zcard +zscore";

@@ -16,6 +16,7 @@ mod load;
 mod paused;
 mod planned;
 mod repeated;
+mod shared;
 mod steps;
 
 use std::collections::BTreeSet;

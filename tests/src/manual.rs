@@ -100,16 +100,63 @@ pub fn acl_rules(start: &str) -> &'static str {
         .expect(start)
 }
 
+/// Returns the text below a heading of `docs/operations.md`, up to the next heading.
+///
+/// # Panics
+/// If there is no such heading.
+#[expect(clippy::expect_used, reason = "a test fails by panicking")]
+pub fn section(heading: &str) -> &'static str {
+    let (_, rest) = operations()
+        .split_once(&format!("# {heading}\n"))
+        .expect(heading);
+    rest.split_once("\n#").map_or(rest, |(text, _)| text)
+}
+
+/// Returns the first block of code in a [`section`].
+///
+/// # Panics
+/// If there is none.
+#[expect(clippy::expect_used, reason = "a test fails by panicking")]
+pub fn block(heading: &str) -> &'static str {
+    let (_, code) = code_blocks(section(heading)).next().expect(heading);
+    code.trim()
+}
+
+/// Returns the Redis commands in the numbered steps of a [`section`].
+///
+/// # Panics
+/// If it has another number of them, so that a new one fails the tests until they send it.
+#[expect(clippy::expect_used, reason = "a test fails by panicking")]
+pub fn steps<const N: usize>(heading: &str) -> [&'static str; N] {
+    let mut paragraphs = section(heading).split("\n\n");
+    let list = paragraphs
+        .find(|text| text.starts_with("1. "))
+        .expect(heading);
+
+    let code = list.split('`').skip(1).step_by(2);
+    let commands: Vec<_> = code
+        .filter(|code| code.starts_with(char::is_uppercase))
+        .collect();
+    commands.try_into().expect(heading)
+}
+
+/// Returns the command that creates a documented user on a server, as a line of `redis.conf`.
+///
+/// # Panics
+/// If the user is not documented.
+#[expect(clippy::expect_used, reason = "a test fails by panicking")]
+pub fn user_line(user: &str) -> String {
+    let start = format!("ACL SETUSER {user} on >PASSWORD ~lock:* ");
+    let command = operations().lines().find(|line| line.starts_with(&start));
+    command.expect(user).replace("ACL SETUSER", "user")
+}
+
 /// Returns the line of `redis.conf` for the documented user, with the [`acl_rules`] of each of `further`.
 ///
 /// # Panics
 /// If one of them is not documented.
-#[expect(clippy::expect_used, reason = "a test fails by panicking")]
 pub fn locker(password: &str, further: &[&str]) -> String {
-    let user = operations()
-        .lines()
-        .find(|line| line.starts_with("user locker "))
-        .expect("the user is documented");
+    let user = user_line("locker");
     further
         .iter()
         .fold(user.replace("PASSWORD", password), |line, start| {

@@ -4,10 +4,10 @@ use std::env;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
-use redlock_tokio::Renewal;
 use redlock_tokio::topology::{
     Finding, FindingKind, NodeFacts, Role, Severity, TopologyReport, Trial,
 };
+use redlock_tokio::{Config, Renewal};
 use serde_json::{Value, json};
 
 use crate::args::CheckArgs;
@@ -26,7 +26,7 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Code, Failure> {
         .config(args.ttl, args.nodes.timeout)
         .auto_renew(Renewal::ThirdOfTtl)
         .build()?;
-    let manager = target.manager(config)?;
+    let manager = target.manager(config.clone())?;
 
     // Without `--timeout`, wait much longer than a lease would. The report can then say how long a
     // slow step took, and not only that it timed out.
@@ -36,69 +36,157 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Code, Failure> {
         .fencing(args.fencing);
     let report = block_on(async { Ok(manager.verify_with(timeout, &trial).await?) })?;
 
+    let review = Review {
+        report,
+        config,
+        advice: target.advice,
+    };
+
     let text = if args.json {
-        escape_json(&format!("{:#}\n", to_json(&report, target.advice)))
+        escape_json(&format!("{:#}\n", to_json(&review)))
     } else {
-        to_text(&report, target.advice, use_colour())
+        to_text(&review, use_colour())
     };
     print(&text);
 
-    Ok(match worst(&report) {
+    Ok(match review.worst() {
         None => Code::OK,
         Some(Severity::Warning) => Code::WARNINGS,
         Some(Severity::Error) => Code::ERRORS,
     })
 }
 
-/// Returns the worst severity, or `None` if the nodes are sound.
-///
-/// A recent start alone is no fault: a server that may forget locks at a restart has a warning for
-/// that too.
-fn worst(report: &TopologyReport) -> Option<Severity> {
-    let is_fault = |finding: &Finding| !matches!(finding.kind, FindingKind::Young { .. });
-    if report.findings.iter().any(is_fault) {
-        report.worst()
-    } else {
-        None
+/// The library's report, and the options that decide what is left to do about its findings.
+struct Review {
+    report: TopologyReport,
+    config: Config,
+    advice: Advice,
+}
+
+/// The state of the restart guard at a node that may forget locks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Guard {
+    /// It is set. `Config` accepts only a guard that covers the TTL.
+    On,
+    Off,
+    Unsupported,
+}
+
+impl Review {
+    /// Returns the worst severity, or `None` if there are only notes.
+    fn worst(&self) -> Option<Severity> {
+        let findings = self.report.findings.iter();
+        let faults = findings.filter(|finding| !self.is_note(finding));
+        faults.map(|finding| finding.severity).max()
+    }
+
+    /// Returns whether a finding leaves nothing to do.
+    fn is_note(&self, finding: &Finding) -> bool {
+        // A server that may have forgotten locks in a recent start has a finding for that too.
+        let is_recent_start = matches!(finding.kind, FindingKind::Young { .. });
+        is_recent_start || self.guard(finding) == Some(Guard::On)
+    }
+
+    /// Returns the state of the restart guard, if a guard is the remedy for this finding.
+    fn guard(&self, finding: &Finding) -> Option<Guard> {
+        let (FindingKind::ForgetsOnRestart { .. }
+        | FindingKind::ForgetsOnCrash { .. }
+        | FindingKind::ForgetsWhileSaving
+        | FindingKind::MayForget) = finding.kind
+        else {
+            return None;
+        };
+
+        let lacks_run_id = self.report.nodes.iter().any(|node| match &node.server {
+            Ok(Some(server)) => finding.nodes.contains(&node.name) && server.run_id.is_empty(),
+            _ => false,
+        });
+
+        if lacks_run_id {
+            Some(Guard::Unsupported)
+        } else if self.config.restart_guard().is_some() {
+            Some(Guard::On)
+        } else {
+            Some(Guard::Off)
+        }
+    }
+
+    /// Returns what to do about a finding, in terms of the options of this program.
+    fn remedy(&self, finding: &Finding) -> String {
+        if let FindingKind::Unreachable { cause } | FindingKind::NoLease { cause, .. } =
+            &finding.kind
+        {
+            let remedy = self.advice.remedy(cause);
+            return remedy
+                .unwrap_or("docs/errors.md lists what can cause this")
+                .to_owned();
+        }
+
+        match self.guard(finding) {
+            Some(Guard::On) => "the restart guard prevents a second holder if all clients set it. \
+                A restart can still end held leases and --at-least early, and lose fencing \
+                counters and queue items"
+                .to_owned(),
+            Some(Guard::Off) => format!(
+                "give all clients and this check --restart-guard {}s. Changing the server's \
+                 persistence instead can erase its keys or slow down other programs: see \
+                 docs/operations.md",
+                self.advised_guard().as_secs()
+            ),
+            Some(Guard::Unsupported) => {
+                "keep locks on a separate Redis with persistence: see docs/operations.md".to_owned()
+            }
+            None => finding.kind.remedy(),
+        }
+    }
+
+    /// Returns a restart guard that covers the TTL and its drift, even if it is rounded down.
+    fn advised_guard(&self) -> Duration {
+        let ttl = self.config.ttl().as_duration();
+        let margin = (ttl / 30).max(Duration::from_secs(5));
+        ttl.saturating_add(margin)
     }
 }
 
-/// Formats one finding per line. The report has the worst first.
-fn to_text(report: &TopologyReport, advice: Advice, colour: bool) -> String {
-    if worst(report).is_none() {
-        let mut text = match report.nodes.len() {
-            1 => "the node is sound\n".to_owned(),
-            count => format!("all {count} nodes are sound\n"),
-        };
-        // Sound nodes can have findings too: that a server has started recently.
-        for finding in &report.findings {
-            text += &format!("note: {finding}\n");
+/// Formats one finding per line: the worst first, and the notes last.
+fn to_text(review: &Review, colour: bool) -> String {
+    let mut text = match (review.worst(), review.report.nodes.len()) {
+        (Some(_), _) => String::new(),
+        (None, 1) => "the node is sound\n".to_owned(),
+        (None, count) => format!("all {count} nodes are sound\n"),
+    };
+
+    let mut notes = String::new();
+    for finding in &review.report.findings {
+        // The remedy of the library names its settings, and not the options of this program.
+        let line = finding
+            .to_string()
+            .replace(&finding.kind.remedy(), &review.remedy(finding));
+
+        if review.is_note(finding) {
+            notes += &format!("note: {line}\n");
+        } else {
+            text += &format!("{}: {line}\n", label(finding.severity, colour));
         }
-        return text;
     }
 
-    let line = |finding: &Finding| {
-        let name = severity_name(finding.severity);
-        // The remedy of the library names its settings, and not the options of this program.
-        let text = finding
-            .to_string()
-            .replace(&finding.kind.remedy(), &remedy(finding, advice));
-        if !colour {
-            return format!("{name}: {text}\n");
-        }
+    text + &notes
+}
 
-        let start = match finding.severity {
-            Severity::Error => "\x1b[1;31m",
-            Severity::Warning => "\x1b[1;33m",
-        };
-        format!("{start}{name}\x1b[0m: {text}\n")
-    };
-    report.findings.iter().map(line).collect()
+/// Returns the word with which the line of a warning or an error begins.
+fn label(severity: Severity, colour: bool) -> String {
+    let name = severity_name(severity);
+    match (colour, severity) {
+        (false, _) => name.to_owned(),
+        (true, Severity::Error) => format!("\x1b[1;31m{name}\x1b[0m"),
+        (true, Severity::Warning) => format!("\x1b[1;33m{name}\x1b[0m"),
+    }
 }
 
 /// Formats the findings and the facts about each server as one object.
-fn to_json(report: &TopologyReport, advice: Advice) -> Value {
-    let verdict = match worst(report) {
+fn to_json(review: &Review) -> Value {
+    let report = &review.report;
+    let verdict = match review.worst() {
         None => "sound",
         Some(Severity::Warning) => "warnings",
         Some(Severity::Error) => "errors",
@@ -115,7 +203,7 @@ fn to_json(report: &TopologyReport, advice: Advice) -> Value {
                 "kind": finding.kind.name(),
                 "nodes": nodes(&finding.nodes),
                 "what": finding.kind.to_string(),
-                "remedy": remedy(finding, advice),
+                "remedy": review.remedy(finding),
             })
         })
         .collect();
@@ -125,25 +213,6 @@ fn to_json(report: &TopologyReport, advice: Advice) -> Value {
         "findings": findings,
         "nodes": report.nodes.iter().map(node_facts).collect::<Vec<_>>(),
     })
-}
-
-/// Returns what to do about a finding, in terms of the options of this program.
-fn remedy(finding: &Finding, advice: Advice) -> String {
-    match &finding.kind {
-        FindingKind::Unreachable { cause } | FindingKind::NoLease { cause, .. } => advice
-            .remedy(cause)
-            .unwrap_or("docs/errors.md lists what can cause this")
-            .to_owned(),
-        kind @ (FindingKind::ForgetsOnRestart { .. } | FindingKind::ForgetsOnCrash { .. }) => {
-            kind.remedy() + " (--restart-guard)"
-        }
-        FindingKind::RestartGuardUnsupported { .. } => {
-            "leave --restart-guard out and keep a restarted node away for a full ttl, or use \
-             Redis or Valkey"
-                .to_owned()
-        }
-        kind => kind.remedy(),
-    }
 }
 
 /// Formats what one server has said about itself, or why it could not be asked.

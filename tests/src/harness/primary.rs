@@ -19,6 +19,8 @@ pub struct Primary {
     address: String,
     /// The address of the server, which differs if a proxy is in front of it.
     own_address: String,
+    /// Empty for the user `default`.
+    user: String,
     password: Option<String>,
 }
 
@@ -28,7 +30,16 @@ impl Primary {
         Self {
             own_address: address.clone(),
             address,
+            user: String::new(),
             password,
+        }
+    }
+
+    /// The same node, with a login as this user.
+    pub(crate) fn with_user(self, user: &str) -> Self {
+        Self {
+            user: user.to_owned(),
+            ..self
         }
     }
 
@@ -52,7 +63,7 @@ impl Primary {
 
     fn url_at(&self, address: &str) -> String {
         match &self.password {
-            Some(password) => format!("redis://:{}@{address}/", url_encoded(password)),
+            Some(password) => format!("redis://{}:{}@{address}/", self.user, url_encoded(password)),
             None => format!("redis://{address}/"),
         }
     }

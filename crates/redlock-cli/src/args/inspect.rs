@@ -185,7 +185,7 @@ Exit codes:
 
 const CHECK_EXIT_CODES: &str = "\
 Exit codes:
-  0   no problem was found
+  0   no problem was found; notes may name risks that remain
   1   there are warnings: leases work, but with a weaker guarantee
   2   there are errors: leases fail, or are not safe
   64  an option or an environment variable is wrong";

@@ -125,8 +125,9 @@ fn largest_of_a_majority(store: &Store, nodes: &[NodeCounter]) -> Result<u64, Fa
             Code::UNCHANGED,
             format!(
                 "the counter at {node} is {largest}, above 2^52: on all nodes it could block \
-                 leases permanently. Nothing was changed. If no lease has had such a token, \
-                 delete it there; otherwise copy it with SET"
+                 leases permanently. Nothing was changed. The key may be another program's \
+                 data. If it is your counter, and no lease has had such a token, delete it there. \
+                 If a lease has had one, copy it with SET"
             ),
         )),
         // The nodes that have failed may have the counters that are missing for a majority.

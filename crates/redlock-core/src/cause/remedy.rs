@@ -34,7 +34,7 @@ impl Cause {
                 "grant the Redis user the ACL permissions that docs/operations.md lists"
             }
             _ if self.problem == Problem::NoCounter => {
-                "this is not a fencing counter: use another key, or set it to the highest token ever used"
+                "this is not a fencing counter, and may be another program's data: use another key"
             }
             _ if self.problem == Problem::NoEval => SCRIPTS_REMEDY,
             "NOAUTH" => "this server requires authentication: give a user and a password",

@@ -7,6 +7,8 @@ use std::path::Path;
 pub struct ServerBuilder {
     appendonly: bool,
     has_defaults: bool,
+    /// The user of the harness, on a server whose settings are all in its configuration file.
+    pub(super) operator: Option<String>,
     pub(super) password: Option<String>,
     arguments: Vec<String>,
     config: Option<String>,
@@ -40,6 +42,13 @@ impl ServerBuilder {
         assert!(!password.is_empty(), "an empty password is none");
         self.password = Some(password.to_owned());
         self
+    }
+
+    /// Leaves persistence and passwords to the [configuration file](Self::config), as on a user's
+    /// server. Arguments would override what a test saves there. The harness logs in as `user`.
+    pub fn configured_by_file(mut self, user: &str, password: &str) -> Self {
+        self.operator = Some(user.to_owned());
+        self.password(password).direct()
     }
 
     /// Adds an option of the command line: `arg("--maxmemory", "1mb")`. The last one of a name applies.
@@ -143,7 +152,7 @@ impl ServerBuilder {
                 "--rocksdb.write_buffer_size",
                 "4",
             ]);
-        } else if !self.sentinel {
+        } else if !self.sentinel && self.operator.is_none() {
             line.extend(["--unixsocket", &socket]);
             // With `always` a write is on disk before its reply is sent.
             line.extend(["--appendonly", log, "--appendfsync", "always"]);
@@ -152,7 +161,9 @@ impl ServerBuilder {
                 line.extend(["--save", "", "--repl-diskless-sync-delay", "0"]);
             }
         }
-        if let Some(password) = &self.password {
+        if let Some(password) = &self.password
+            && self.operator.is_none()
+        {
             line.extend(["--requirepass", password]);
         }
         line.into_iter()
@@ -163,5 +174,5 @@ impl ServerBuilder {
 }
 
 /// Names in a server's directory.
-const CONFIG_FILE: &str = "conf";
+pub(super) const CONFIG_FILE: &str = "conf";
 pub(super) const SOCKET: &str = "socket";

@@ -101,6 +101,9 @@ impl ServerBuilder {
             fs::write(&path, content).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         }
         let mut primary = Primary::new(format!("127.0.0.1:{port}"), self.password.clone());
+        if let Some(user) = &self.operator {
+            primary = primary.with_user(user);
+        }
         let proxy = if self.direct || self.sentinel {
             None
         } else {
@@ -160,6 +163,12 @@ impl Server {
     /// Replaces a file in its directory.
     pub fn write_file(&self, name: &str, content: &str) {
         fs::write(self.dir.join(name), content).unwrap_or_else(|error| panic!("{name}: {error}"));
+    }
+
+    /// Appends a line to its configuration file, for its next start.
+    pub fn append_config(&self, line: &str) {
+        let lines = fs::read_to_string(self.dir.join(builder::CONFIG_FILE)).expect("it has a file");
+        self.write_file(builder::CONFIG_FILE, &format!("{lines}\n{line}\n"));
     }
 
     /// The path of its Unix socket, which a sentinel does not have.

@@ -7,23 +7,8 @@ use redis::ConnectionLike;
 use redlock_driver::{Error, Lock, Manager, Node};
 
 use crate::harness::{Capabilities, HANG_LIMIT, SentinelDeployment, Server, may_own_servers};
-use crate::manual::{acl_rules, operations};
+use crate::manual::{acl_rules, user_line};
 use crate::suite::support::{Adapter, LONG, all_at_once, long_timeouts, ms, sleep, timed};
-
-/// The configuration line for a user on that page.
-fn documented(user: &str) -> &'static str {
-    let start = format!("user {user} ");
-    let mut lines = operations().lines().filter(|line| line.starts_with(&start));
-    let line = lines
-        .next()
-        .unwrap_or_else(|| panic!("docs/operations.md has the line of a user `{user}`"));
-    assert!(
-        line.contains(" >PASSWORD ") && line.contains(" ~lock:* "),
-        "{line}"
-    );
-    assert_eq!(lines.next(), None, "only one such line");
-    line
-}
 
 /// The right to the command with which the server under test deletes without scripts, if it has one.
 fn compare_right(capabilities: Capabilities) -> Option<&'static str> {
@@ -94,7 +79,7 @@ pub async fn documented_rights_are_sufficient_and_necessary<R: Adapter>() {
     if !may_own_servers() {
         return;
     }
-    let line = documented("locker");
+    let line = &user_line("locker");
     for protocol in ["resp2", "resp3"] {
         let server = server(line);
         use_lease::<R>(&server, protocol).await.unwrap();
@@ -146,7 +131,7 @@ pub async fn documented_rights_without_scripts_are_sufficient_and_necessary<R: A
         return;
     }
     let capabilities = capabilities();
-    let documented = documented("unscripted");
+    let documented = &user_line("unscripted");
     assert!(documented.ends_with("-@all +set +delifeq"), "{documented}");
     let Some(compare) = compare_right(capabilities) else {
         // A lease that could not be released is not acquired.
@@ -227,14 +212,14 @@ pub async fn wake_on_release_needs_the_tracking_right<R: Adapter>() {
     assert_eq!(right, "+client|tracking");
     // This reads the key. The right to scripts includes that, but here it has to be granted.
     let unscripted = compare_right(capabilities()).map(|compare| {
-        let line = documented("unscripted").replace("+delifeq", compare);
+        let line = user_line("unscripted").replace("+delifeq", compare);
         (format!("{line} +get {right}"), LONG)
     });
     let scripted = [
-        ([documented("locker"), right].join(" "), LONG),
-        (documented("locker").to_owned(), ms(200)),
+        ([&*user_line("locker"), right].join(" "), LONG),
+        (user_line("locker"), ms(200)),
         (
-            documented("locker").replace("+get ", "") + " " + right,
+            user_line("locker").replace("+get ", "") + " " + right,
             ms(200),
         ),
     ];
@@ -264,7 +249,7 @@ pub async fn joined_deletes_need_the_mget_right<R: Adapter>() {
         return;
     }
     for (more, expected) in [("", &["mget"][..]), (" +mget", &[])] {
-        let server = server(&[documented("locker"), more].concat());
+        let server = server(&[&*user_line("locker"), more].concat());
         let manager = manager::<R>(&server, "locker", "resp2");
         for _ in 0..2 {
             let locks: Vec<_> = (0..40)
@@ -310,9 +295,12 @@ pub async fn sentinel_setups_need_the_role_right<R: Adapter>() {
     };
     set_user(
         primary,
-        rules(documented("locker").strip_prefix("user locker ").unwrap()),
+        rules(user_line("locker").strip_prefix("user locker ").unwrap()),
     );
-    set_user(watched.sentinel(), rules(acl_rules("on ")));
+    set_user(
+        watched.sentinel(),
+        rules(acl_rules("on >PASSWORD resetchannels")),
+    );
 
     let sentinel = format!("redis://locker:hunter2@{}", watched.sentinel().address());
     let node = Node::sentinel([sentinel], SentinelDeployment::SERVICE)

@@ -1,6 +1,9 @@
 //! Tests of `redlock check`.
 
-use redlock_tests::harness::{Server, may_own_servers, own_servers, unused_address};
+use redlock_tests::harness::{
+    HANG_LIMIT, Server, may_own_servers, may_shift_clocks, own_servers, unused_address, wait_until,
+};
+use redlock_tests::manual::block;
 use serde_json::Value;
 
 use crate::support::{Finished, node_options, redlock, unhurried, urls};
@@ -68,20 +71,74 @@ fn a_node_without_persistence_is_a_warning() {
         (1, ""),
         "{finished:?}"
     );
-    let lines: Vec<&str> = finished.stdout.lines().collect();
     assert!(
-        lines
-            .iter()
-            .all(|line| line.starts_with("warning: node 127.0.0.1:")),
-        "{lines:?}"
-    );
-    assert!(
-        finished
-            .stdout
-            .contains("forgets all locks when it restarts; set appendonly yes"),
+        finished.stdout.starts_with("warning: node 127.0.0.1:"),
         "{finished:?}"
     );
+    finished.assert(1, "forgets all locks when it restarts; give all clients");
     assert!(!finished.stdout.contains('\u{1b}'), "{finished:?}");
+}
+
+/// Redis takes its uptime from the wall clock, so this shift ends each restart guard.
+const AGE_MS: i64 = 200_000;
+
+/// Returns the options of the `redlock check` that a section of the manual prints.
+fn printed_options(heading: &str) -> Vec<&'static str> {
+    block(heading).split(' ').skip(2).collect()
+}
+
+#[test]
+fn advice_for_a_default_redis_ends_with_0_and_all_keys() {
+    if !may_shift_clocks() {
+        return;
+    }
+    let nodes = [Server::builder()
+        .configured_by_file("default", "any")
+        .clock()
+        .start()];
+    let urls = [format!("redis://{}", nodes[0].address())];
+    nodes[0].set("session:1", "data");
+    let options = printed_options("An existing Redis");
+
+    check(&urls, &[]).assert(1, &options.join(" "));
+
+    nodes[0].shut_down();
+    nodes[0].restart();
+    nodes[0].shift_clock(AGE_MS);
+    let followed = check(&urls, &options);
+    followed.assert(0, "the restart guard prevents a second holder");
+    assert!(!followed.stdout.contains("--restart-guard"), "{followed:?}");
+    check(&urls, &[&options[..], &["--fencing"]].concat()).assert(1, "--fence-by-clock");
+    assert_eq!(nodes[0].keys(), ["session:1"]);
+}
+
+#[test]
+fn advice_for_a_managed_redis_ends_with_0() {
+    if !may_shift_clocks() {
+        return;
+    }
+    let instance = |policy: &str| {
+        let settings =
+            format!("rename-command CONFIG ''\nmaxmemory 100mb\nmaxmemory-policy {policy}");
+        let servers =
+            [(); 2].map(|()| Server::builder().direct().config(&settings).clock().start());
+        servers[0].shift_clock(AGE_MS);
+        servers[1].follow(&servers[0]);
+        servers
+    };
+
+    let cache = instance("volatile-lru");
+    let first = check(&urls(&cache[..1]), &["--ttl", "2m"]);
+    for advice in ["a separate Redis", "--restart-guard 125s", "--replicas 1"] {
+        first.assert(2, advice);
+    }
+
+    let separate = instance("noeviction");
+    let options = printed_options("A managed Redis");
+    // A new replica is reported until it has acknowledged its first write.
+    wait_until("nothing is left to do", HANG_LIMIT, || {
+        check(&urls(&separate[..1]), &options).code == 0
+    });
 }
 
 #[test]

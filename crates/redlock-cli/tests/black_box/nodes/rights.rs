@@ -9,11 +9,7 @@ fn documented_rights_are_sufficient_and_missing_ones_are_named() {
     if !may_own_servers() {
         return;
     }
-    let page = include_str!("../../../../../docs/operations.md");
-    let line = page
-        .lines()
-        .find(|line| line.starts_with("user locker "))
-        .unwrap();
+    let line = redlock_tests::manual::user_line("locker");
     let server = Server::builder()
         .config(&format!("{line} ~cli:*\n"))
         .start();

@@ -156,6 +156,8 @@ pub struct ServerFacts {
     pub(super) copy_delay: Option<Duration>,
     /// Its `cluster-node-timeout`, if it is a member of a cluster and says so.
     pub(super) node_timeout: Option<Duration>,
+    /// Whether it is known to drop transactions when it loads its append-only file.
+    pub(super) drops_transactions: bool,
 }
 
 /// Fields of `INFO` that have no default: if one is missing, its value is unknown.
@@ -237,6 +239,26 @@ impl ServerFacts {
         }
         self.missing.extend(other.missing);
         self
+    }
+
+    /// Returns whether this version needs the permissions of the user `default` to load the
+    /// transactions in its append-only file (redis#14541, valkey#3983).
+    pub(super) fn loads_as_default_user(&self) -> bool {
+        let Some((name, numbers)) = self.version.split_once(' ') else {
+            return false;
+        };
+        let numbers: Vec<u32> = numbers.split('.').map_while(|it| it.parse().ok()).collect();
+
+        match (name, &numbers[..]) {
+            ("redis", &[7, _, _] | &[8, 0..4, _]) => true,
+            ("redis", &[8, 4, patch]) => patch < 4,
+            ("valkey", &[7, 2, patch]) => patch < 15,
+            ("valkey", &[8, 0, patch]) => patch < 11,
+            ("valkey", &[8, 1, patch]) => patch < 10,
+            ("valkey", &[9, 0, patch]) => patch < 6,
+            ("valkey", &[9, 1, patch]) => patch < 2,
+            _ => false,
+        }
     }
 
     pub(super) fn eviction(&self) -> Eviction {
@@ -355,6 +377,32 @@ mod tests {
             ),
         ] {
             assert_eq!(ServerFacts::from_info(info).version, version);
+        }
+    }
+
+    #[test]
+    fn only_versions_without_the_fix_load_as_the_default_user() {
+        let has_bug = |version: &str| {
+            let facts = ServerFacts {
+                version: version.to_owned(),
+                ..ServerFacts::default()
+            };
+            facts.loads_as_default_user()
+        };
+
+        for (affected, sound) in [
+            ("redis 7.0.0", "redis 6.2.14"),
+            ("redis 7.4.11", "dragonfly df-v1.34.1"),
+            ("redis 8.2.9", "redis 8.10.0"),
+            ("redis 8.4.3", "redis 8.4.4"),
+            ("valkey 7.2.14", "valkey 7.2.15"),
+            ("valkey 8.0.10", "valkey 8.0.11"),
+            ("valkey 8.1.9", "valkey 8.1.10"),
+            ("valkey 9.0.5", "valkey 9.0.6"),
+            ("valkey 9.1.1", "valkey 9.1.2"),
+        ] {
+            assert!(has_bug(affected), "{affected}");
+            assert!(!has_bug(sound), "{sound}");
         }
     }
 

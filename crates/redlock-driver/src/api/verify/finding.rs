@@ -212,6 +212,11 @@ pub enum FindingKind {
         /// The address of each sentinel and what it monitors, as texts for people.
         sentinels: Vec<String>,
     },
+    /// A restart of the server drops the transactions in its append-only file, and the scripts with
+    /// several writes. Its version loads them as the user `default`, which may not write. Found
+    /// only with the permission for `ACL DRYRUN`.
+    #[non_exhaustive]
+    DropsTransactions,
 }
 
 impl FindingKind {
@@ -250,6 +255,7 @@ impl FindingKind {
             Self::SlowConnection { .. } => "slow-connection",
             Self::SeveralServers { .. } => "several-servers",
             Self::SplitSentinels { .. } => "split-sentinels",
+            Self::DropsTransactions => "drops-transactions",
         }
     }
 }

@@ -79,7 +79,7 @@ impl<R: Runtime> Manager<R> {
     /// - a host name or a load balancer that leads to several primaries
     /// - sentinels that know too few others for their quorum, or go on naming different primaries.
     ///   After a start or a failover they get 5 s to agree, which `limit` must allow for
-    /// - servers that may evict or forget locks
+    /// - servers that may evict or forget locks, or that drop transactions when they restart
     /// - slots of a cluster that are being moved
     /// - sentinels that cannot be asked, replicas that are not in sync, and failovers that take
     ///   longer than a lease lasts
@@ -99,7 +99,7 @@ impl<R: Runtime> Manager<R> {
     /// [`verify_with`](Self::verify_with) chooses the key.
     ///
     /// The Redis user needs the permission for `INFO`. Without the permissions for `TIME`,
-    /// `CONFIG GET` and, on a cluster, `CLUSTER NODES`, fewer problems are found.
+    /// `CONFIG GET`, `ACL DRYRUN` and, on a cluster, `CLUSTER NODES`, fewer problems are found.
     ///
     /// # Errors
     /// - [`Error::FencingUnsupported`] for `fencing_by_clock` on etcd.
@@ -134,7 +134,7 @@ impl<R: Runtime> Manager<R> {
         let deadline = runtime.now().saturating_add(limit);
         let operation_timeout = self.config().operation_timeout();
         let leases = TrialLeases::new(&runtime, &nodes, limit, trial, by_clock)?;
-        let split_keys: Vec<_> = nodes
+        let keys: Vec<_> = nodes
             .iter()
             .map(|_| trial.key())
             .collect::<Result<_, _>>()?;
@@ -145,7 +145,7 @@ impl<R: Runtime> Manager<R> {
         let examine = async move {
             let queries = nodes
                 .iter()
-                .zip(split_keys)
+                .zip(keys)
                 .map(|(node, key)| examine_node(&runtime, node, key, deadline, operation_timeout));
             let (queried, tried) = join(join_all(queries), leases.hold(&runtime, deadline)).await;
             let (mut facts, findings): (Vec<_>, Vec<_>) = queried.into_iter().unzip();
@@ -195,21 +195,23 @@ impl<R: Runtime> Manager<R> {
     }
 }
 
-/// Returns the facts of a node, and the findings about its connections.
+/// Returns the facts of a node, and the findings about its connections. No other client or node may
+/// use `key`.
 async fn examine_node<R: Runtime>(
     runtime: &R,
     node: &Node,
-    split_key: String,
+    key: String,
     deadline: Instant,
     operation_timeout: Duration,
 ) -> (NodeFacts, Vec<Finding>) {
     let began = runtime.now();
-    let (facts, slow_connection) = query_node(runtime, node, deadline, operation_timeout).await;
+    let (facts, slow_connection) =
+        query_node(runtime, node, &key, deadline, operation_timeout).await;
     let query_time = runtime.now().saturating_since(began);
 
     // The search comes second, because its connections would slow down the one that is timed, or
     // take its place at a server that is near its `maxclients`.
-    let split = split::find_split(runtime, node, &facts, split_key, query_time, deadline).await;
+    let split = split::find_split(runtime, node, &facts, key, query_time, deadline).await;
 
     (facts, split.into_iter().chain(slow_connection).collect())
 }
@@ -219,6 +221,7 @@ async fn examine_node<R: Runtime>(
 async fn query_node<R: Runtime>(
     runtime: &R,
     node: &Node,
+    key: &str,
     deadline: Instant,
     operation_timeout: Duration,
 ) -> (NodeFacts, Option<Finding>) {
@@ -229,7 +232,7 @@ async fn query_node<R: Runtime>(
         }
     };
 
-    let servers = query_servers(runtime, node, deadline, &on_connected);
+    let servers = query_servers(runtime, node, key, deadline, &on_connected);
     let (servers, check) = join(servers, within(runtime, deadline, node.check())).await;
 
     let slowest = lock(&connect_times).drain(..).max();
@@ -251,6 +254,7 @@ async fn query_node<R: Runtime>(
 async fn query_servers<R: Runtime>(
     runtime: &R,
     node: &Node,
+    key: &str,
     deadline: Instant,
     on_connected: &impl Fn(),
 ) -> Result<Vec<ServerReport>, Cause> {
@@ -269,7 +273,7 @@ async fn query_servers<R: Runtime>(
         let query = within(runtime, deadline, async {
             let connection = connection.await?;
             on_connected();
-            query::query(Arc::new(move || clock.now()), connection).await
+            query::query(Arc::new(move || clock.now()), connection, key).await
         });
         let mut server = node.diagnose_tls(runtime, deadline, query).await;
 

@@ -13,8 +13,12 @@ use crate::redis::socket::Connection;
 use crate::runtime::Clock;
 
 /// Asks a server over this connection, which may be shared. Only `INFO` must succeed. Facts that
-/// the user may not read stay unknown.
-pub(crate) async fn query(clock: Clock, connection: impl Connection) -> Result<ServerFacts, Cause> {
+/// the user may not read stay unknown. `key` stands for the keys of leases, and is not written.
+pub(crate) async fn query(
+    clock: Clock,
+    connection: impl Connection,
+    key: &str,
+) -> Result<ServerFacts, Cause> {
     let connection = &connection;
     let info = call_server(connection, cmd("INFO")).await?;
     // A cluster connection returns the replies of all primaries.
@@ -38,8 +42,22 @@ pub(crate) async fn query(clock: Clock, connection: impl Connection) -> Result<S
     if facts.shard {
         read_cluster(connection, is_cluster, &mut facts).await;
     }
+    if facts.appendonly && facts.loads_as_default_user() {
+        facts.drops_transactions = refuses_default_user(connection, key).await;
+    }
 
     Ok(facts)
+}
+
+/// Returns whether the server says that the user `default` may not set `key`. `ACL GETUSER` would
+/// tell that too, but its reply has the hashes of passwords.
+async fn refuses_default_user(connection: &impl Connection, key: &str) -> bool {
+    let mut question = cmd("ACL");
+    question.arg(&["DRYRUN", "default", "SET", key, "1"]);
+
+    // A refusal is a text. An error means that our own user may not ask.
+    let reply = ask::<String>(connection, question).await;
+    reply.is_some_and(|reply| reply != "OK")
 }
 
 /// Measures the round trip, and the offset of the server's wall clock from our `clock`.

@@ -1,4 +1,8 @@
 //! The text of each finding, and its remedy.
+//!
+//! A remedy is followed literally, often on a server that other programs use or a provider runs. So
+//! it begins with what the client can do. If a change of the server can do harm, it names that harm
+//! and the page with the safe steps, and not the setting.
 
 use std::fmt;
 
@@ -28,15 +32,15 @@ impl FindingKind {
             Self::SharedKeys => "name each server once, and none that replicates another".to_owned(),
             Self::Replica => "name its primary instead, which must not be one of the other nodes".to_owned(),
             Self::ActiveReplication => {
-                "set active-replica no, and name one of the two servers as the node".to_owned()
+                "keep locks on a separate Redis without active replication".to_owned()
             }
             Self::SameServer => "name each server once, by one address".to_owned(),
             Self::SeveralServers { .. } => {
                 "use a host name or a load balancer that leads to only one primary".to_owned()
             }
             Self::SplitSentinels { .. } => {
-                "make all servers replicas of one primary, and let all sentinels monitor it and reach each other, \
-                 with a quorum that is at most their number: see docs/sentinel.md"
+                "if there is only one primary, run at least as many sentinels as their quorum, and let them reach each \
+                 other. If there are several, joining them erases data: see docs/sentinel.md"
                     .to_owned()
             }
             Self::SameCluster => {
@@ -44,49 +48,55 @@ impl FindingKind {
             }
             Self::Shard => "use the whole cluster: write redis+cluster://HOST:PORT".to_owned(),
             Self::MissesFailovers { .. } => {
-                "let this client reach all sentinels, remove those that are gone with SENTINEL RESET, and give the user the \
-                 permissions that docs/operations.md lists"
+                "let this client reach all sentinels, with the permissions that docs/operations.md lists. Removing \
+                 one that is gone can prevent a failover if it is done at the wrong time: see docs/sentinel.md"
                     .to_owned()
             }
             Self::ReplicaNotInSync { .. } => "begin no failover until this warning has been gone for 2 s".to_owned(),
-            Self::SlowCopy { .. } => "set repl-diskless-sync-delay 0 on all servers, or choose a longer ttl".to_owned(),
-            Self::SlowDetection { .. } => {
-                "lower down-after-milliseconds or cluster-node-timeout, or choose a longer ttl".to_owned()
+            Self::SlowCopy { .. } | Self::SlowDetection { .. } => {
+                "choose a longer ttl, or see docs/operations.md for the settings that delay a failover".to_owned()
             }
             Self::OpenSlots { .. } => {
                 "let the resharding end before any failover; if none is running, run redis-cli --cluster fix".to_owned()
             }
-            Self::MayEvict { .. } => "set maxmemory-policy noeviction".to_owned(),
-            Self::ForgetsOnRestart { .. } | Self::ForgetsOnCrash { .. } => {
-                "set appendonly yes and appendfsync always, or keep a restarted node away for a full ttl"
+            Self::MayEvict { .. } => {
+                "keep locks on a separate Redis that evicts no keys. Without eviction, a full cache would refuse the \
+                 writes of all programs: see docs/operations.md"
                     .to_owned()
             }
-            Self::ForgetsWhileSaving => "set no-appendfsync-on-rewrite no".to_owned(),
+            Self::ForgetsOnRestart { .. } | Self::ForgetsOnCrash { .. } | Self::ForgetsWhileSaving => {
+                "a restart_guard on all clients prevents a second holder. Changing the server's persistence can \
+                 erase its keys or slow down other programs: see docs/operations.md"
+                    .to_owned()
+            }
             Self::MayForget => {
-                "if it does, keep a restarted node away for a full ttl, or use Redis or Valkey with appendonly \
-                 yes and appendfsync always"
+                "if it does, keep locks on a separate Redis with persistence: see docs/operations.md".to_owned()
+            }
+            Self::DropsTransactions => {
+                "before its next restart, upgrade it, or follow the steps for the user default in docs/operations.md"
                     .to_owned()
             }
             Self::MayLoseFencing => {
-                "set appendonly yes, appendfsync always, no-appendfsync-on-rewrite no and maxmemory-policy noeviction; \
-                 a restart guard does not help"
+                "with fencing_by_clock, or run --fence-by-clock, tokens still increase if the clients' clocks agree. \
+                 Only a Redis that keeps each write ends this warning: see docs/fencing.md"
                     .to_owned()
             }
             Self::RestartGuardUnsupported { .. } => {
-                "leave restart_guard out and keep a restarted node away for a full ttl, or use Redis or Valkey"
+                "leave the restart guard out. If this server forgets locks when it restarts, keep them on a separate \
+                 Redis with persistence: see docs/operations.md"
                     .to_owned()
             }
             Self::ClocksDiffer { .. } => {
-                "let the nodes follow one time service, and slew instead of step".to_owned()
+                "let the nodes follow one time service, and slew instead of step, or ask their provider to".to_owned()
             }
             Self::Young { .. } => {
-                "after a restart without all data, keep the node away until a full ttl has passed".to_owned()
+                "if it has forgotten locks, their holders may go on working until that ttl has passed".to_owned()
             }
             Self::SlowConnection { .. } => {
                 "speed up that step, or let the first call wait: with acquire_within, --wait, or a longer timeout".to_owned()
             }
             Self::CheckFailed { cause } if cause.problem() == Problem::OtherCluster => {
-                "stop the members of the other cluster, or remove their addresses".to_owned()
+                "remove the addresses of the other cluster from this node".to_owned()
             }
             Self::CheckFailed { .. } => "see the documentation of its transport".to_owned(),
             Self::ShortTtl { .. } => "choose a longer ttl, or accept that a resource stays locked for longer after a \
@@ -145,7 +155,8 @@ impl fmt::Display for FindingKind {
             }
             Self::SplitSentinels { sentinels } => write!(
                 f,
-                "has sentinels that name different primaries or know too few others, which can give two holders ({})",
+                "has sentinels that name different primaries, or know too few others for their quorum. It may be split, \
+                 which gives two holders, or be unable to fail over ({})",
                 printable(&sentinels.join("; "))
             ),
             Self::SameCluster => f.write_str("are parts of one Redis Cluster"),
@@ -197,6 +208,10 @@ impl fmt::Display for FindingKind {
                 "forgets its last locks in a crash or power cut while it saves (no-appendfsync-on-rewrite yes)",
             ),
             Self::MayForget => f.write_str("does not say whether it forgets locks when it restarts"),
+            Self::DropsTransactions => f.write_str(
+                "drops the transactions of all programs when it restarts, and so loses fenced leases: this version \
+                 loads its AOF as the user default, which may not write",
+            ),
             Self::MayLoseFencing => f.write_str("may lose fencing counters, and give the same tokens again"),
             Self::RestartGuardUnsupported { field } => {
                 write!(f, "never gets a vote: restart_guard needs the field {field}, which its INFO does not have")

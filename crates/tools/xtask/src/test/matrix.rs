@@ -22,6 +22,7 @@ const TESTS: [(&str, &[&str]); 9] = [
             "cluster::planned_failover",
             "sentinel::planned_failover",
             "cluster::resharding",
+            "shared::",
         ],
     ),
     ("crates/redlock-claims/tests/queue/main.rs", &[]),

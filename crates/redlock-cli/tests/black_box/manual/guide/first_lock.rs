@@ -44,7 +44,7 @@ fn check_accepts_a_server_that_is_set_up_as_documented() {
         .unwrap()[1]
         .replace('/', "|");
     let rules: Vec<_> = cell
-        .split([' ', '.'])
+        .split([' ', '.', ','])
         .filter(|word| word.starts_with('+'))
         .collect();
     redis::cmd("ACL")

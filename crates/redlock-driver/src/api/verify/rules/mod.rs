@@ -194,6 +194,9 @@ fn forgets(server: &ServerFacts) -> Vec<FindingKind> {
     if server.no_appendfsync_on_rewrite {
         kinds.push(FindingKind::ForgetsWhileSaving);
     }
+    if server.drops_transactions {
+        kinds.push(FindingKind::DropsTransactions);
+    }
     kinds
 }
 
