@@ -98,6 +98,10 @@ impl Node {
     /// its pool, or the pool may return a silent one again. The text of an error is shown in
     /// reports, so it must have no secret.
     ///
+    /// A `MultiplexedConnection` in an `AioConnection` works as it comes from deadpool or bb8: the
+    /// node turns off the response timeout on its own clone. Give any other type no timeout for
+    /// replies, or a slow server can cost leases and leave keys.
+    ///
     /// ```
     /// # use redlock_driver::{Connection, Node};
     /// # fn example<C: Connection>(connect: fn() -> std::future::Ready<redis::RedisResult<C>>) {

@@ -7,6 +7,7 @@ use std::{fmt, io, iter};
 use redis::{Client, RedisError, RedisResult};
 use redlock_core::Instant;
 
+use crate::redis::socket::without_response_timeout;
 use crate::redis::{Connect, Connection};
 use crate::runtime::{NotRunning, Runtime};
 
@@ -83,7 +84,10 @@ where
 
     fn connect(&self, _: &Client) -> impl Future<Output = RedisResult<C>> + Send + 'static {
         let connecting = (self.connect)();
-        async { connecting.await.map_err(|error| redis_error(&*error)) }
+        async {
+            let connection = connecting.await.map_err(|error| redis_error(&*error))?;
+            Ok(without_response_timeout(connection))
+        }
     }
 }
 

@@ -5,6 +5,7 @@ mod handshake;
 #[cfg(feature = "aio")]
 mod multiplexed;
 mod pushes;
+mod response_timeout;
 mod route;
 #[cfg(feature = "smol-io")]
 pub mod smol;
@@ -17,6 +18,7 @@ pub use self::handshake::{handshake, happy_eyeballs, listen, set_tcp_options};
 #[cfg(feature = "aio")]
 pub use self::multiplexed::{AdapterConnection, dial, dial_route, dial_settings};
 pub use self::pushes::PushSender;
+pub(crate) use self::response_timeout::without_response_timeout;
 pub use self::route::{LookUp, Route, system_look_up};
 #[cfg(feature = "aio")]
 pub use self::stream::StreamConnection;

@@ -232,14 +232,20 @@ impl<C: Connection> ErasedConnection for C {
 }
 
 /// Any cloneable asynchronous connection of the `redis` crate, for
-/// [`Node::connection`](crate::Node::connection).
+/// [`Node::connection`](crate::Node::connection) and [`Node::from_fn`](crate::Node::from_fn).
+///
+/// The response timeout of the `redis` crate, 500 ms by default, discards late replies. That can
+/// cost a lease, or leave a key until it expires. For a `MultiplexedConnection`, which pools hand
+/// out, `from_fn` turns that timeout off on its own clone. Your other clones keep it. With any
+/// other type, and with `Node::connection`, open the connection without one, as with
+/// `ConnectionManagerConfig::set_response_timeout(None)`.
 ///
 /// The connection must not repeat commands by itself: for a cluster, set `retries(0)`. To keep
 /// commands in order under load, set its buffer to `redlock_driver::MAX_UNANSWERED` commands; the
 /// default of 50 is too small.
 #[cfg(feature = "aio")]
 #[derive(Clone, Debug)]
-pub struct AioConnection<C>(C);
+pub struct AioConnection<C>(pub(super) C);
 
 #[cfg(feature = "aio")]
 impl<C> From<C> for AioConnection<C> {

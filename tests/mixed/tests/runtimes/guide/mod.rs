@@ -7,6 +7,7 @@ macro_rules! include_examples {
     };
 }
 
+mod connecting;
 mod first_lock;
 mod leader;
 mod process;
@@ -20,27 +21,6 @@ mod testing {
         include_examples!("testing": 0);
     }
     include_examples!("testing": 1 2);
-}
-
-mod connecting {
-    use redlock_tests::harness::{HANG_LIMIT, own_servers};
-
-    include_examples!("connecting": 3);
-
-    #[tokio::test]
-    async fn lease_is_held_through_an_existing_connection_manager() {
-        let Some(servers) = own_servers(1) else {
-            return;
-        };
-        let client = redis::Client::open(servers[0].url()).unwrap();
-        let manager = manager_on(&client.get_connection_manager().await.unwrap()).unwrap();
-        let _lease = manager
-            .lock("lock:a")
-            .acquire_within(HANG_LIMIT)
-            .await
-            .unwrap();
-        assert!(servers[0].get("lock:a").is_some());
-    }
 }
 
 #[test]
