@@ -242,7 +242,7 @@ impl Setup {
             machine.require_admission();
         }
         if plan.stays_open {
-            machine.keep_attempts_open(0);
+            machine.keep_attempts_open();
         }
         machine
     }

@@ -8,11 +8,12 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use redlock_tokio::Error;
+use tokio::time::Instant;
 
 use super::acquisition::Acquisition;
 use super::process::signals::Signals;
-use super::wait;
 use super::wanted::Wanted;
+use super::{slow_nodes, wait};
 use crate::args::{AcquireArgs, WaitLimit};
 use crate::exit::{Code, Failure};
 use crate::nodes::Target;
@@ -70,21 +71,33 @@ pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
 /// Acquires the lease, hands it over to a ticket, and prints that.
 async fn print_ticket(
     args: &AcquireArgs,
-    acquisition: Acquisition<'_>,
+    mut acquisition: Acquisition<'_>,
     signals: &mut Signals,
 ) -> Result<Code, Failure> {
-    let mut store = acquisition.store.clone();
-    let lease = match acquisition.run(signals).await? {
-        ControlFlow::Continue(lease) => lease,
-        ControlFlow::Break(code) => return Ok(code),
-    };
+    let started = Instant::now();
 
-    let ticket = tokio::select! {
-        biased;
-        // A signal goes first: a cancelled pipeline does not keep the ticket, and so could never
-        // release the lease. Dropping `hand_over` releases it.
-        signal = wait::next_termination(signals) => return Ok(Code::from_signal(signal.number)),
-        ticket = lease.hand_over(args.ttl) => ticket,
+    let ticket = loop {
+        let lease = match acquisition.clone().run(signals).await? {
+            ControlFlow::Continue(lease) => lease,
+            ControlFlow::Break(code) => return Ok(code),
+        };
+
+        let ticket = tokio::select! {
+            biased;
+            // A signal goes first: a cancelled pipeline does not keep the ticket, and so could
+            // never release the lease. Dropping `hand_over` releases it.
+            signal = wait::next_termination(signals) => return Ok(Code::from_signal(signal.number)),
+            ticket = lease.hand_over(args.ttl) => ticket,
+        };
+
+        // The server may have become slow during the wait. A failed hand-over releases its lease,
+        // and the next acquisition finds out that it needs a longer timeout.
+        acquisition.wait = rest_of(args.lease.wait, started);
+        let is_late = matches!(&ticket, Err(Error::NotExtended(it)) if slow_nodes::is_late(it));
+        let may_wait_longer = acquisition.wait.is_some() && !acquisition.has_timeout;
+        if !is_late || !may_wait_longer {
+            break ticket;
+        }
     };
     let ticket = ticket.map_err(|error| match error {
         Error::Config(error) => error.into(),
@@ -100,9 +113,18 @@ async fn print_ticket(
 
     // Without its ticket, the lease would block the resource for the whole ttl.
     let mut once = Retry::new(WaitLimit::Once, Duration::ZERO);
-    release::with_ticket(&mut store, &mut once, &args.resource, &ticket).await?;
+    release::with_ticket(&mut acquisition.store, &mut once, &args.resource, &ticket).await?;
     Err(Failure::new(
         Code::INTERNAL,
         "the ticket cannot be written to standard output, so the lease is released",
     ))
+}
+
+/// Returns what is left of a `--wait` that began at `started`, if anything.
+fn rest_of(wait: Option<WaitLimit>, started: Instant) -> Option<WaitLimit> {
+    match wait? {
+        WaitLimit::Once => None,
+        WaitLimit::For(limit) => limit.checked_sub(started.elapsed()).map(WaitLimit::For),
+        WaitLimit::Forever => wait,
+    }
 }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use redlock_core::Problem;
-use redlock_tokio::{CauseKind, Config, Error, Lease, Manager, NotAcquired, Outcome};
+use redlock_tokio::{CauseKind, Config, Error, Lease, NotAcquired, Outcome, QuorumError};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::wanted::Wanted;
@@ -23,23 +23,11 @@ enum Retry {
 }
 
 /// Makes one attempt. If that is interrupted, makes further ones that end within `limit`.
-pub(super) async fn acquire(
-    manager: &Manager,
-    wanted: &Wanted,
-    limit: Duration,
-) -> Result<Lease, Error> {
+pub(super) async fn acquire(wanted: &Wanted, limit: Duration) -> Result<Lease, Error> {
     let started = Instant::now();
     let config = wanted.config()?;
-
-    // A new process knows nothing of a backlog. If hundreds gave up each attempt at its timeout, none
-    // would succeed, and their attempts would keep the server late.
-    let attempts_stay_open = manager.await_replies_until(manager.now().saturating_add(limit));
-
     let mut result = wanted.acquire_once(None).await;
-
-    // An attempt that has stayed open reports only how it has ended, and not the stall before that.
-    let has_stayed_open = attempts_stay_open && started.elapsed() >= config.operation_timeout();
-    let mut retry = has_stayed_open.then_some(Retry::Interrupted);
+    let mut retry = None;
 
     while let Err(Error::NotAcquired(failure)) = &result {
         retry = next_retry(retry, failure);
@@ -49,12 +37,8 @@ pub(super) async fn acquire(
         }
         sleep(config.retry_delay()).await;
 
-        // On etcd, only a longer timeout lets an attempt wait for a late reply.
-        let timeout = if attempts_stay_open {
-            None
-        } else {
-            longer_timeout(config, failure, limit.saturating_sub(started.elapsed()))
-        };
+        let time_left = limit.saturating_sub(started.elapsed());
+        let timeout = longer_timeout(config, failure, time_left);
 
         // During a failover one attempt can outlast `limit`, because the library repeats its call.
         // It must not succeed after `--at-least` is over: another machine may have run the job and
@@ -71,7 +55,33 @@ pub(super) async fn acquire(
     result
 }
 
-/// Returns the timeout for the next attempt, if this one has timed out.
+/// Waits for the lease for up to `limit`, with a longer timeout if a first attempt times out.
+///
+/// The library's wait would get the lease from a slow Redis too, by a late reply. But that lease
+/// would keep the short timeout, within which it can be neither handed over nor released.
+pub(super) async fn acquire_within(wanted: &Wanted, limit: Duration) -> Result<Lease, Error> {
+    let started = Instant::now();
+    let config = wanted.config()?;
+
+    let has_time_for_longer_attempt = limit >= 4 * config.operation_timeout();
+    if !has_time_for_longer_attempt {
+        return wanted.acquire_within(limit, None).await;
+    }
+
+    let failure = match wanted.try_acquire().await {
+        Err(Error::NotAcquired(failure)) => failure,
+        result => return result,
+    };
+
+    let time_left = limit.saturating_sub(started.elapsed());
+    let timeout = longer_timeout(config, &failure, time_left.min(MAX_RETRY_TIME));
+    wanted.acquire_within(time_left, timeout).await
+}
+
+/// Returns the timeout for the next attempt and its lease, if this one has timed out.
+///
+/// A new process knows nothing of a backlog. If hundreds gave up each attempt just as early, none
+/// would succeed, and their attempts would keep the server late.
 fn longer_timeout(config: &Config, failure: &NotAcquired, time_left: Duration) -> Option<Duration> {
     if !has_failed_only_by(failure, has_timed_out) {
         return None;
@@ -80,6 +90,11 @@ fn longer_timeout(config: &Config, failure: &NotAcquired, time_left: Duration) -
     // The connection may be dead, so half of the time stays for further attempts.
     let longest = (config.ttl().as_duration() / 5).min(time_left / 2);
     Some(longest.max(config.operation_timeout()))
+}
+
+/// Returns whether a node has not replied in time.
+pub(super) fn is_late(replies: &QuorumError) -> bool {
+    replies.nodes.iter().any(|it| has_timed_out(&it.outcome))
 }
 
 fn has_timed_out(outcome: &Outcome) -> bool {

@@ -1,16 +1,11 @@
 //! Waits for the lease and for its clean-up, unless a signal comes first.
 
-use std::time::Duration;
-
 use futures_util::FutureExt as _;
 use redlock_tokio::{Error, Lease, Manager};
 use tokio::time::Instant;
 
 use super::process::interrupt::Interrupt;
 use super::process::signals::{REPEAT_WINDOW, Signal, Signals};
-use super::slow_nodes;
-use super::wanted::Wanted;
-use crate::args::WaitLimit;
 use crate::exit::{Code, Failure};
 
 /// How waiting for the lease ended.
@@ -21,26 +16,12 @@ pub(super) enum WaitResult {
     Interrupted(Signal),
 }
 
-/// Acquires the lease within `limit`. Runs `progress` at the same time.
-///
-/// With `WaitLimit::Once`, it does not wait for a resource that is taken, but tries again for
-/// `retry_time` while the nodes are slow.
+/// Awaits `acquire` until a signal ends the program. Runs `progress` at the same time.
 pub(super) async fn wait_for_lease(
-    manager: &Manager,
-    lock: &Wanted,
-    limit: WaitLimit,
-    retry_time: Duration,
+    acquire: impl Future<Output = Result<Lease, Error>>,
     signals: &mut Signals,
     progress: impl Future<Output = ()>,
 ) -> WaitResult {
-    let acquire = async {
-        match limit {
-            WaitLimit::Once => slow_nodes::acquire(manager, lock, retry_time).await,
-            WaitLimit::For(duration) => lock.acquire_within(duration).await,
-            WaitLimit::Forever => lock.acquire_within(Duration::MAX).await,
-        }
-    };
-
     tokio::select! {
         biased;
         signal = next_termination(signals) => WaitResult::Interrupted(signal),

@@ -62,8 +62,7 @@ impl Store {
     /// for the lease needs no further one. `manager` must have the same nodes in the same order.
     /// For etcd, this is [`status`](Self::status).
     pub(crate) async fn status_through(&mut self, manager: &Manager, resource: &str) -> Status {
-        let has_etcd = self.nodes.iter().any(|node| node.redis().is_err());
-        if has_etcd {
+        if self.is_etcd() {
             return self.status(resource).await;
         }
 
@@ -125,6 +124,10 @@ impl Store {
             Code::UNREACHABLE,
             format!("{outcome}: {}", parts.join("; ")),
         )
+    }
+
+    pub(crate) fn is_etcd(&self) -> bool {
+        self.nodes.iter().any(|node| node.redis().is_err())
     }
 }
 

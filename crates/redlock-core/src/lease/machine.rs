@@ -98,8 +98,8 @@ pub struct LeaseMachine {
     pub(super) proposer: Proposer,
     /// Each attempt waits until the driver admits it.
     pub(super) needs_admission: bool,
-    /// Set if overdue attempts [stay open](Self::keep_attempts_open).
-    pub(super) spare_timeouts: Option<u8>,
+    /// Whether overdue attempts [stay open](Self::keep_attempts_open).
+    pub(super) keeps_attempts_open: bool,
     pub(super) phase: Phase,
     pub(super) round: Round,
     pub(super) nodes: Box<[NodeState]>,
@@ -149,7 +149,7 @@ impl LeaseMachine {
             overrides: None,
             proposer: Proposer::for_lease(&spec),
             needs_admission: false,
-            spare_timeouts: None,
+            keeps_attempts_open: false,
             phase: Phase::Idle,
             round: Round::new(),
             nodes: (0..nodes).map(|_| NodeState::new()).collect(),

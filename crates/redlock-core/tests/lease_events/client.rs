@@ -279,7 +279,7 @@ impl Client {
     }
 
     pub(crate) fn keep_attempts_open(&mut self) {
-        self.set(|machine| machine.keep_attempts_open(0));
+        self.set(LeaseMachine::keep_attempts_open);
         self.promises.driver.on_attempts_kept_open();
     }
 

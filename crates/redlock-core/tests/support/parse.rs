@@ -17,7 +17,7 @@ pub(crate) struct Settings {
     fencing: bool,
     shared_counter: bool,
     several_resources: bool,
-    spare_timeouts: Option<u8>,
+    keeps_attempts_open: bool,
     seed: u64,
     config: redlock_core::ConfigBuilder,
 }
@@ -65,7 +65,7 @@ impl Default for Settings {
             fencing: false,
             shared_counter: false,
             several_resources: false,
-            spare_timeouts: None,
+            keeps_attempts_open: false,
             seed: 1,
             config: Config::builder().ttl(Duration::from_secs(10)),
         }
@@ -93,8 +93,8 @@ impl Settings {
         };
         let base = Token::from_bytes([7; Token::LEN]);
         let mut machine = LeaseMachine::new(spec, base, self.seed);
-        if let Some(spare_timeouts) = self.spare_timeouts {
-            machine.keep_attempts_open(spare_timeouts);
+        if self.keeps_attempts_open {
+            machine.keep_attempts_open();
         }
         (machine, Renderer::new(base))
     }
@@ -126,7 +126,7 @@ pub(crate) fn settings(line: &str, into: &mut Settings) -> Result<(), String> {
             "fencing" => into.fencing = true,
             "shared_counter" => into.shared_counter = true,
             "several_resources" => into.several_resources = true,
-            "keep_attempts_open" => into.spare_timeouts = Some(number(value)?),
+            "keep_attempts_open" => into.keeps_attempts_open = value == "on",
             "seed" => into.seed = number(value)?,
             "ttl" | "retry_delay" | "drift" | "operation_timeout" | "auto_renew"
             | "renew_attempts" | "max_hold" | "hold_at_least" | "repair" | "fencing_by_clock" => {}

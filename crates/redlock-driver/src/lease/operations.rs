@@ -82,9 +82,8 @@ impl<R: Runtime> LeaseInner<R> {
     ) -> Result<(), Error> {
         self.start_acquire(now, stopwatch, |machine, now| {
             machine.require_admission();
-            let timeout = machine.spec().operation_timeout();
-            if let Some(spare_timeouts) = self.context().spare_timeouts(now, timeout) {
-                machine.keep_attempts_open(spare_timeouts);
+            if self.context().can_reconnect {
+                machine.keep_attempts_open();
             }
 
             if pauses {

@@ -1,7 +1,7 @@
 //! The state that the leases of a manager share, and the list of running leases.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_channel::oneshot;
@@ -31,30 +31,10 @@ pub(crate) struct Context<R> {
     read_windows: Windows,
     pub(super) overload: OverloadReporter,
     /// Each node can replace a dead connection, so that attempts may stay open.
-    can_reconnect: bool,
-    /// Until then, even the last attempt of a call stays open.
-    awaits_replies_until: OnceLock<Instant>,
+    pub(super) can_reconnect: bool,
 }
 
 impl<R> Context<R> {
-    /// Returns for how many timeouts after its first the last attempt of a new call stays open, or
-    /// `None` if no attempt does.
-    #[inline]
-    pub(super) fn spare_timeouts(&self, now: Instant, timeout: Duration) -> Option<u8> {
-        let timeouts_left = match self.awaits_replies_until.get() {
-            Some(end) => end.saturating_since(now).div_duration_f64(timeout) as u8,
-            None => 0,
-        };
-        self.can_reconnect
-            .then_some(timeouts_left.saturating_sub(1))
-    }
-
-    /// Lets last attempts stay open until `end`. Returns `false` if no attempt can.
-    pub(crate) fn await_replies_until(&self, end: Instant) -> bool {
-        self.awaits_replies_until.get_or_init(|| end);
-        self.can_reconnect
-    }
-
     /// Returns the end of the backoff in the window of this resource.
     pub(crate) fn end_of_backoff(&self, resource: &str) -> Instant {
         let window = self.windows.get(&self.nodes, resource);
@@ -111,7 +91,6 @@ impl<R: Runtime> Context<R> {
             read_windows: Windows::new(),
             overload: OverloadReporter::default(),
             can_reconnect,
-            awaits_replies_until: OnceLock::new(),
         }
     }
 

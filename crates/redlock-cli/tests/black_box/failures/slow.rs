@@ -5,7 +5,8 @@ use std::{env, fs, thread};
 
 use redis::cmd;
 use redlock_tests::harness::{
-    Dns, DnsAnswer, HANG_LIMIT, Relay, Server, own_servers, unused_address, wait_until,
+    Cluster, Dns, DnsAnswer, HANG_LIMIT, Relay, Server, may_own_servers, own_servers,
+    unused_address, wait_until,
 };
 
 use crate::support::{Files, Running, ms, node_options, redlock};
@@ -32,6 +33,93 @@ fn job_runs_although_each_reply_is_later_than_the_default_timeout() {
 
     let mut job = program(&[relay.url()], "run --resource r -- echo ran");
     assert_eq!(Running::start(&mut job).finish().succeeded(), "ran\n");
+}
+
+#[test]
+fn each_step_after_a_slow_acquire_works() {
+    let server = Server::builder().direct().password("secret").start();
+
+    thread::scope(|scope| {
+        for (delay, wait) in [
+            (700, ""),
+            (1_200, ""),
+            (700, " --wait 1m"),
+            (1_200, " --wait 1m"),
+        ] {
+            let server = &server;
+            scope.spawn(move || {
+                let relay = Relay::start(server.address());
+                relay.delay_replies(ms(delay));
+                let resource = &format!("r{}", relay.port());
+                let pttl_after = |subcommand: &str, rest: &str| {
+                    server.del(resource);
+                    let words = format!("{subcommand} --resource {resource}{wait} {rest}");
+                    let mut command = program(&[relay.url()], &words);
+                    let finished =
+                        Running::start(command.env("REDLOCK_PASSWORD", "secret")).finish();
+                    assert_eq!(
+                        (finished.code, &*finished.stderr),
+                        (0, ""),
+                        "{delay} ms: {words}"
+                    );
+                    server.pttl(resource)
+                };
+
+                assert!(pttl_after("acquire", "--ttl 5m") > 60_000);
+                assert!(pttl_after("run", "--at-least 5m -- true") > 60_000);
+                assert_eq!(pttl_after("run", "-- true"), -2);
+            });
+        }
+    });
+}
+
+#[test]
+fn ticket_is_printed_although_the_server_becomes_slow_during_the_wait() {
+    let server = Server::start();
+    let relay = Relay::start(server.address());
+    server.set_px("r", "another client", 5 * HANG_LIMIT);
+    let words = "acquire --resource r --ttl 5m --wait 1m";
+    let mut waiter = Running::start(&mut program(&[relay.url()], words));
+    wait_until("it waits in line", HANG_LIMIT, || server.keys().len() > 1);
+
+    relay.delay_replies(ms(700));
+    server.del("r");
+
+    waiter.finish().succeeded();
+    assert!(server.pttl("r") > 60_000);
+}
+
+#[test]
+fn any_resource_is_taken_without_waiting_for_a_frozen_shard() {
+    if !may_own_servers() {
+        return;
+    }
+    let cluster = Cluster::start();
+    let url = format!(
+        "redis+cluster://{}",
+        cluster.shards()[cluster.shard_of("{c}")].address()
+    );
+    let frozen = &cluster.shards()[cluster.shard_of("{b}")];
+    frozen.freeze();
+
+    // Each job chooses its first resource at random.
+    let mut jobs = Vec::new();
+    for job in 0..8 {
+        let words = format!(
+            "run --any --resource {{b}}{job} --resource {{c}}{job} -- printenv REDLOCK_RESOURCE"
+        );
+        jobs.push(Running::start(&mut program(
+            std::slice::from_ref(&url),
+            &words,
+        )));
+    }
+    // A job that still waits for this shard then gets its resource.
+    thread::sleep(ms(5_000));
+    frozen.thaw();
+
+    for mut job in jobs {
+        assert!(job.finish().succeeded().starts_with("{c}"));
+    }
 }
 
 #[test]

@@ -15,15 +15,14 @@ use crate::time::Instant;
 
 /// For `redlock-driver`, and not part of the API.
 impl LeaseMachine {
-    /// Lets overdue attempts stay open. With [`Patience::Attempts`], each gets `spare_timeouts`
-    /// further operation timeouts even if no attempt would follow it.
+    /// Lets overdue attempts stay open.
     ///
     /// The driver must fail the commands on a connection that turns out to be dead. Otherwise an
     /// attempt would wait there, although the next one could succeed.
     #[doc(hidden)]
     #[inline]
-    pub const fn keep_attempts_open(&mut self, spare_timeouts: u8) {
-        self.spare_timeouts = Some(spare_timeouts);
+    pub const fn keep_attempts_open(&mut self) {
+        self.keeps_attempts_open = true;
     }
 
     /// Returns for how many operation timeouts after its first the current attempt stays open at
@@ -35,13 +34,13 @@ impl LeaseMachine {
         let Phase::Acquiring(acquiring) = &self.phase else {
             return 0;
         };
-        let Some(spare) = self.spare_timeouts else {
+        if !self.keeps_attempts_open {
             return 0;
-        };
+        }
 
         match acquiring.patience {
-            Patience::Attempts(all) if acquiring.scheduled_attempts >= all => spare,
-            Patience::Attempts(_) | Patience::Until(_) => spare.max(FURTHER_TIMEOUTS),
+            Patience::Attempts(all) if acquiring.scheduled_attempts >= all => 0,
+            Patience::Attempts(_) | Patience::Until(_) => FURTHER_TIMEOUTS,
         }
     }
 }
@@ -54,7 +53,7 @@ impl LeaseMachine {
             return;
         };
         let is_overdue = acquiring.overdue_since.is_some() || self.now >= self.round.deadline;
-        if is_overdue && self.spare_timeouts.is_some() {
+        if is_overdue && self.keeps_attempts_open {
             acquiring.overdue_since.get_or_insert(self.now);
             self.move_deadline();
         }
@@ -207,17 +206,12 @@ impl LeaseMachine {
         let Some(since) = acquiring.overdue_since else {
             return self.round.deadline;
         };
-        let Some(spare) = self.spare_timeouts else {
-            return self.round.deadline;
-        };
 
         match (acquiring.stage, acquiring.patience) {
             (Stage::Attempting(Attempt::Hinted { end, .. }), _) | (_, Patience::Until(end)) => end,
             (_, Patience::Attempts(all)) => {
                 let left = all.saturating_sub(acquiring.scheduled_attempts);
-                let of_attempts = self.longest_interval().saturating_mul(left);
-                let spare_time = self.spec.operation_timeout().saturating_mul(spare.into());
-                since.saturating_add(of_attempts.max(spare_time))
+                since.saturating_add(self.longest_interval().saturating_mul(left))
             }
         }
     }

@@ -26,14 +26,6 @@ impl<R: Runtime> Manager<R> {
         Ok(())
     }
 
-    /// Lets even a single attempt that only lacks replies stay open, until `end` at most. The
-    /// program makes the attempts that would follow it by calls of its own. Only the first call of
-    /// this method counts. Returns `false` if the nodes let no attempt stay open.
-    #[must_use]
-    pub fn await_replies_until(&self, end: Instant) -> bool {
-        self.acquirer().context().await_replies_until(end)
-    }
-
     /// Reads the clock of the events.
     #[must_use]
     pub fn now(&self) -> Instant {

@@ -34,7 +34,7 @@ impl World {
         let machine = self.with_wall_clock(handle, machine_time);
         machine.require_admission();
         if stays_open {
-            machine.keep_attempts_open(0);
+            machine.keep_attempts_open();
         }
         let outcome = if pauses {
             machine.acquire_after_pause(machine_time, patience)
