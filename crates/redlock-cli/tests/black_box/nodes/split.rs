@@ -46,6 +46,20 @@ fn balancer_of_two_servers_is_an_error() {
 }
 
 #[test]
+fn search_needs_room_for_only_four_connections() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().arg("--maxclients", "4").start();
+
+    for _ in 0..5 {
+        assert_no_error(&server.url());
+    }
+
+    assert_eq!(server.info("rejected_connections").unwrap(), "0");
+}
+
+#[test]
 fn server_with_several_addresses_is_not_split() {
     let Some(dns) = Dns::in_namespace() else {
         return;

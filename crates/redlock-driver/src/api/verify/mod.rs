@@ -76,7 +76,8 @@ impl<R: Runtime> Manager<R> {
     /// settings. On a cluster it does so with each primary. It finds:
     /// - nodes on which no lease can be held
     /// - replicas, shards of a cluster, and servers that are given twice under different names
-    /// - a host name or a load balancer that leads to several primaries
+    /// - a host name or a load balancer that leads to several primaries. That search makes ten
+    ///   connections, and fewer if `limit` is less than twenty times the time for one
     /// - sentinels that know too few others for their quorum, or go on naming different primaries.
     ///   After a start or a failover they get 5 s to agree, which `limit` must allow for
     /// - servers that may evict or forget locks, or that drop transactions when they restart
@@ -90,8 +91,9 @@ impl<R: Runtime> Manager<R> {
     /// - ports that speak TLS although the URL has none, and the reverse. The probe for that sends
     ///   no password
     ///
-    /// Use it when a program starts, and for monitoring. It has its own connections, about a dozen
-    /// for each node, and leases do not wait for it. The settings of the manager decide what counts
+    /// Use it when a program starts, and for monitoring. It has its own connections, up to four
+    /// at a time to each server, and leases do not wait for it.
+    /// The settings of the manager decide what counts
     /// as a problem, and not those of single locks. Behind [`Node::cluster`](crate::Node::cluster),
     /// only one shard is checked.
     ///

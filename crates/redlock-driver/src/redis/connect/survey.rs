@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use redlock_core::Instant;
@@ -10,10 +11,10 @@ use super::dial::Attempt;
 use super::server::Server;
 use super::url::node_name;
 use crate::redis::socket::Connect;
-use crate::runtime::timeout::timeout_at;
+use crate::runtime::timeout::{sleep, timeout_at};
 
-/// Runs `query` several times at once, spread over all addresses of `hosts`. Returns the results
-/// that have come by `deadline`, each with the address that was dialled.
+/// Runs `query` several times, spread over all addresses of `hosts`. Returns the results that have
+/// come by `deadline`, each with the address that was dialled.
 ///
 /// `query` gets a host, and the attempt with which it must connect to it.
 pub(crate) async fn query_each_address<'a, T, F: Future<Output = Option<T>>>(
@@ -23,26 +24,68 @@ pub(crate) async fn query_each_address<'a, T, F: Future<Output = Option<T>>>(
     query: impl Fn(&'a Server, Attempt) -> F,
 ) -> Vec<(Arc<str>, T)> {
     let query = &query;
-    let query_host = |host| async move {
-        let addresses = addresses(runtime, host, deadline).await;
-        let share = MIN_CONNECTIONS.div_ceil(hosts.len());
-        let connections = addresses.len().clamp(share, MAX_CONNECTIONS_PER_HOST);
+    let by_host = hosts.iter().map(|host| {
+        let connections = MIN_CONNECTIONS.div_ceil(hosts.len());
+        query_host(runtime, host, connections, deadline, move |attempt| {
+            query(host, attempt)
+        })
+    });
 
-        let query_address = |address: Option<SocketAddr>| async move {
-            let attempt = Attempt::until(deadline).with_address(address);
-            let result = timeout_at(runtime, deadline, query(host, attempt)).await??;
-            let name = match address {
-                Some(address) => address.to_string().into(),
-                None => node_name(host.client()),
-            };
-            Some((name, result))
+    join_all(by_host).await.into_iter().flatten().collect()
+}
+
+/// Runs `query` at least `connections` times for one host, if the time allows.
+async fn query_host<T, F: Future<Output = Option<T>>>(
+    runtime: &impl Connect,
+    host: &Server,
+    connections: usize,
+    deadline: Instant,
+    query: impl Fn(Attempt) -> F,
+) -> Vec<(Arc<str>, T)> {
+    let mut addresses = addresses(runtime, host, deadline).await;
+    addresses.truncate(MAX_ADDRESSES);
+    if let [only] = addresses[..] {
+        addresses.resize(AT_ONCE, only);
+    }
+
+    let query = &query;
+    let times = connections.div_ceil(addresses.len().max(1));
+    let query_address = |address: Option<SocketAddr>, deadline| async move {
+        let name: Arc<str> = match address {
+            Some(address) => address.to_string().into(),
+            None => node_name(host.client()),
         };
-        let dialled = addresses.into_iter().cycle().take(connections);
-        join_all(dialled.map(query_address)).await
+
+        let mut results = Vec::new();
+        for _ in 0..times {
+            // The previous connection is closed by its task, which must run first.
+            sleep(runtime, Duration::from_millis(1)).await;
+
+            let attempt = Attempt::until(deadline).with_address(address);
+            match timeout_at(runtime, deadline, query(attempt)).await {
+                Some(Some(result)) => results.push((Arc::clone(&name), result)),
+                Some(None) => {}
+                None => break,
+            }
+        }
+        results
     };
 
-    let by_host = join_all(hosts.iter().map(query_host)).await;
-    by_host.into_iter().flatten().flatten().collect()
+    let mut results = Vec::new();
+    let mut groups = addresses.chunks(AT_ONCE);
+    while let Some(group) = groups.next() {
+        // An address that is silent must leave the later ones their share of the time.
+        let now = runtime.now();
+        let share = deadline.saturating_since(now) / (groups.len() as u32 + 1);
+        let end = now.saturating_add(share);
+
+        let mut queries = Vec::new();
+        for address in group {
+            queries.push(query_address(*address, end));
+        }
+        results.extend(join_all(queries).await.into_iter().flatten());
+    }
+    results
 }
 
 /// Returns the addresses of a host. `None` stands for the one that the runtime chooses.
@@ -63,4 +106,8 @@ async fn addresses(
 const MIN_CONNECTIONS: usize = 10;
 
 /// Bounds the connections for a long answer of DNS.
-const MAX_CONNECTIONS_PER_HOST: usize = 32;
+const MAX_ADDRESSES: usize = 32;
+
+/// How many queries of one host run at a time. All of its addresses may lead to one server, which
+/// refuses other clients when it reaches its `maxclients`.
+const AT_ONCE: usize = 2;
