@@ -98,7 +98,7 @@ pub(crate) struct RunArgs {
     /// as reloaded and not as stopped. If a stop takes longer than this, redlock names the
     /// processes to which it has not sent the signal. What a signal handler leaves running, and the
     /// reader of a log, get the signal this long after the command has exited. The reader gets it
-    /// sooner if the stop waits for nothing else.
+    /// sooner if the stop waits for nothing else, and no daemon of the command is running.
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "5s")]
     pub(crate) grace: Duration,
     /// Forward signals to the command alone, even if it is a shell. What it leaves when it exits

@@ -301,6 +301,10 @@ impl Work {
         list(all.filter(|process| process.is_alive()))
     }
 
+    fn has_living_daemons(&self) -> bool {
+        self.daemons.iter().any(Process::is_alive)
+    }
+
     pub(super) const fn has_new_daemons(&self) -> bool {
         self.has_new_daemons
     }

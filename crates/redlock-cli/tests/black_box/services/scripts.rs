@@ -342,16 +342,20 @@ fn awaited_log_reader_that_ignores_the_signal_is_named() {
 }
 
 #[test]
-fn idle_reader_that_a_daemon_keeps_alive_does_not_delay_a_stop() {
+fn daemon_that_a_trap_stops_can_log_its_shutdown() {
+    let server = "trap 'sleep 0.7; echo saving; echo >saved; exit' TERM
+        echo $$ >server.pid; for _ in $(seq 1200); do sleep 0.05; done";
+
     for redirection in [TEES[0], STDERR_READERS[0]] {
         let script = format!(
-            "{redirection}; (setsid sh daemon 3>&1 &); until [ -s daemons ]; do sleep 0.02; done
-            trap 'echo tidied' EXIT; echo; sh worker"
+            "{redirection}; trap 'kill $(cat server.pid); exit' TERM
+            cat >server <<'END'\n{server}\nEND
+            setsid -f sh server; until [ -s server.pid ]; do sleep 0.02; done; echo; sh worker"
         );
 
         let (job, _) = stop_logging_script(&["--grace=10m"], &script, Signal::TERM);
-        assert!(job.files.read("out").contains("tidied"));
-        assert!(is_alive(job.files.await_pid("daemons")));
+        assert!(job.files.read("out").contains("saving"));
+        job.files.await_line("saved");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Notices that a stop waits only for the log readers that it has spared.
 //!
 //! A reader ends when its pipe has no writer left. That never happens if its own script waits for
-//! it, as a plain `wait` of bash does, or if a daemon has inherited the pipe.
+//! it, as a plain `wait` of bash does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -132,6 +132,7 @@ fn may_log_more(
         !is_waiting && !is_idle_reader
     });
 
-    // A clean-up can detach itself, as `setsid -f alert` does.
-    has_other_work || work.has_new_daemons()
+    // A clean-up can detach itself, as `setsid -f alert` does, or can have told a daemon to shut
+    // down. Without its reader, either would die of SIGPIPE.
+    has_other_work || work.has_new_daemons() || work.has_living_daemons()
 }
