@@ -165,7 +165,8 @@ macro_rules! suite {
             lease::exclusion: [one_holder_at_a_time_while_nodes_fail]
         }
         $crate::suite! { @module $adapter, $block_on,
-            connection::health: [states_follow_nodes_that_are_frozen_or_killed]
+            connection::health: [states_follow_nodes_that_are_frozen_or_killed,
+                node_is_usable_after_a_late_reply_has_granted_a_lease]
         }
         $crate::suite! { @module $adapter, $block_on,
             connection::malformed_replies: [deep_nesting_overflows_no_stack, surplus_reply_is_not_used_for_the_next_command]

@@ -1,8 +1,9 @@
 //! The states of nodes, as a probe finds them.
 
+use futures_util::future::join;
 use redlock_driver::{Config, Manager, NodeState};
 
-use crate::harness::{HANG_LIMIT, Stopwatch, own_servers};
+use crate::harness::{HANG_LIMIT, Server, Stopwatch, may_own_servers, own_servers};
 use crate::suite::support::{Adapter, ms, redlock, sleep, urls};
 
 pub async fn states_follow_nodes_that_are_frozen_or_killed<R: Adapter>() {
@@ -28,6 +29,31 @@ pub async fn states_follow_nodes_that_are_frozen_or_killed<R: Adapter>() {
 
     manager.close().await;
     assert!(!manager.health().is_usable());
+}
+
+pub async fn node_is_usable_after_a_late_reply_has_granted_a_lease<R: Adapter>() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().password("secret").start();
+
+    for (idle, stall) in [(0, 700), (0, 1_200), (1_500, 1_200)] {
+        let manager = Manager::<R>::single(server.url(), Config::default()).unwrap();
+        let lock = |name| manager.lock(format!("{name}:{idle}:{stall}"));
+        let _connected = lock("first").acquire_within(HANG_LIMIT).await.unwrap();
+        sleep::<R>(ms(idle)).await;
+
+        server.freeze();
+        let thaw = async {
+            sleep::<R>(ms(stall)).await;
+            server.thaw();
+        };
+        let (lease, ()) = join(lock("late").acquire_within(HANG_LIMIT), thaw).await;
+        let _lease = lease.unwrap();
+
+        let health = manager.health();
+        assert!(health.is_usable(), "{idle} ms idle, {stall} ms: {health:?}");
+    }
 }
 
 /// Probes until these nodes are connected, and the others are down.

@@ -603,7 +603,7 @@ impl<S> NodeMachine<S> {
         if current_works && self.phase.idle_test().is_some() {
             self.resume(now);
         }
-        self.finish_batch(now, batch, &mut replies);
+        self.finish_batch(now, batch, was_stalled, &mut replies);
 
         // Older connections that are still untested then count as dead, so their acquires fail.
         if current_works && !self.connections.retired().is_empty() {
@@ -635,8 +635,16 @@ impl<S> NodeMachine<S> {
 
     /// Ends the try of each request of a batch, or defers its reply until there is evidence.
     #[inline]
-    fn finish_batch(&mut self, now: Instant, batch: BatchId, replies: &mut BatchReplies<S>) {
+    fn finish_batch(
+        &mut self,
+        now: Instant,
+        batch: BatchId,
+        was_stalled: bool,
+        replies: &mut BatchReplies<S>,
+    ) {
         let shows_health = self.is_managed_current(batch.generation);
+        let has_connection = was_stalled || self.phase.is_up();
+        let may_end_outage = self.kind.is_managed() && has_connection && !self.host.is_fallback();
 
         while let Some(connection) = self.connections.get_mut(batch.generation)
             && let Some(mut ended) = connection.next_ended_try(replies, self.waiting.entries())
@@ -648,6 +656,14 @@ impl<S> NodeMachine<S> {
             if shows_health && let Ok(reply) = ended.reply() {
                 self.backoff.on_reply(&ended.entry().request, reply);
                 self.on_server_reply(now, reply);
+            } else if may_end_outage
+                && ended.entry().stays_open(now)
+                && let Ok(reply) = ended.reply()
+            {
+                // A late reply on the previous connection decides this acquire. No command may
+                // follow for a long time, so the outage must end here.
+                self.health.expect_no_reply();
+                self.health.report_reply(now, reply, &mut self.out);
             }
 
             if let NodeKind::Sentinel(sentinel) = &mut self.kind
