@@ -24,6 +24,7 @@ use crate::lease::Lease;
 /// # }
 /// ```
 #[derive(Clone, Debug)]
+#[must_use = "this locks nothing until you call a method such as `run` or `acquire`"]
 pub struct AnyLock {
     lock: redlock_driver::AnyLock<BackgroundThread>,
     manager: Arc<CloseOnDrop>,
@@ -39,7 +40,6 @@ impl AnyLock {
     }
 
     /// Sets the time after which a lease expires if it is not renewed.
-    #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
         Self {
             lock: self.lock.ttl(ttl),
@@ -48,7 +48,6 @@ impl AnyLock {
     }
 
     /// Renews the lease in the background while it is held, also while its thread is busy.
-    #[must_use]
     pub fn auto_renew(self, renewal: impl Into<Renewal>) -> Self {
         Self {
             lock: self.lock.auto_renew(renewal),
@@ -58,7 +57,6 @@ impl AnyLock {
 
     /// Keeps the resource that the caller gets locked for this long, also if the lease is released
     /// or dropped before.
-    #[must_use]
     pub fn hold_at_least(self, span: Duration) -> Self {
         Self {
             lock: self.lock.hold_at_least(span),
@@ -67,7 +65,6 @@ impl AnyLock {
     }
 
     /// Takes a fencing token with each lease. All resources share the counter.
-    #[must_use]
     pub fn fencing(self, key: impl Into<Arc<str>>) -> Self {
         Self {
             lock: self.lock.fencing(key),
@@ -78,7 +75,6 @@ impl AnyLock {
     /// Takes a fencing token from a counter that several resources share. Acquires of the others
     /// cannot make this one fail. On several nodes, leases on different resources may get equal
     /// tokens.
-    #[must_use]
     pub fn shared_fencing(self, key: impl Into<Arc<str>>) -> Self {
         Self {
             lock: self.lock.shared_fencing(key),
@@ -88,7 +84,6 @@ impl AnyLock {
 
     /// Stores this text, the host, the process id and the time with each lease. See
     /// [`redlock_driver::Lock::label`].
-    #[must_use]
     pub fn label(self, label: impl Into<Arc<str>>) -> Self {
         Self {
             lock: self.lock.label(label),
@@ -97,7 +92,6 @@ impl AnyLock {
     }
 
     /// Changes any of the settings.
-    #[must_use]
     pub fn configure(self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Self {
         Self {
             lock: self.lock.configure(change),

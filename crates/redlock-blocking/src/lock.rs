@@ -15,6 +15,7 @@ use crate::lease::Lease;
 /// The settings start as those of the manager. Invalid settings are reported by the acquire, before
 /// anything is sent.
 #[derive(Clone, Debug)]
+#[must_use = "this locks nothing until you call a method such as `run` or `acquire`"]
 pub struct Lock {
     pub(crate) lock: redlock_driver::Lock<BackgroundThread>,
     pub(crate) manager: Arc<CloseOnDrop>,
@@ -30,7 +31,6 @@ impl Lock {
     }
 
     /// Sets the time after which a lease expires if it is not renewed.
-    #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
         Self {
             lock: self.lock.ttl(ttl),
@@ -40,7 +40,6 @@ impl Lock {
 
     /// Renews the lease in the background while it is held, also while its thread is busy. A
     /// duration is the interval; [`Renewal`] has other choices.
-    #[must_use]
     pub fn auto_renew(self, renewal: impl Into<Renewal>) -> Self {
         Self {
             lock: self.lock.auto_renew(renewal),
@@ -49,7 +48,6 @@ impl Lock {
     }
 
     /// Keeps the resource locked for this long, also if the lease is released or dropped before.
-    #[must_use]
     pub fn hold_at_least(self, span: Duration) -> Self {
         Self {
             lock: self.lock.hold_at_least(span),
@@ -59,7 +57,6 @@ impl Lock {
 
     /// Takes a fencing token with each lease: a number that is larger than those of earlier
     /// holders.
-    #[must_use]
     pub fn fencing(self, key: impl Into<Arc<str>>) -> Self {
         Self {
             lock: self.lock.fencing(key),
@@ -70,7 +67,6 @@ impl Lock {
     /// Takes a fencing token from a counter that several resources share. Acquires of the others
     /// cannot make this one fail. On several nodes, leases on different resources may get equal
     /// tokens.
-    #[must_use]
     pub fn shared_fencing(self, key: impl Into<Arc<str>>) -> Self {
         Self {
             lock: self.lock.shared_fencing(key),
@@ -80,7 +76,6 @@ impl Lock {
 
     /// Stores this text, the host, the process id and the time with each lease. See
     /// [`redlock_driver::Lock::label`].
-    #[must_use]
     pub fn label(self, label: impl Into<Arc<str>>) -> Self {
         Self {
             lock: self.lock.label(label),
@@ -89,7 +84,6 @@ impl Lock {
     }
 
     /// Changes any of the settings.
-    #[must_use]
     pub fn configure(self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Self {
         Self {
             lock: self.lock.configure(change),

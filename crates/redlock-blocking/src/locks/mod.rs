@@ -35,6 +35,7 @@ use crate::lock::Lock;
 /// # }
 /// ```
 #[derive(Clone, Debug)]
+#[must_use = "this locks nothing until you call a method such as `run` or `acquire`"]
 pub struct Locks {
     locks: redlock_driver::Locks<BackgroundThread>,
     /// The manager of each lock.

@@ -26,6 +26,16 @@ use crate::wait::AcquireMode;
 ///
 /// The settings start as those of the manager. Invalid settings are reported by the acquire, before
 /// anything is sent.
+///
+/// Making one locks nothing, so the compiler warns if it is not used:
+///
+/// ```compile_fail
+/// # #![deny(unused_must_use)]
+/// # fn example<R: redlock_driver::Runtime>(manager: redlock_driver::Manager<R>) {
+/// manager.lock("lock:report");
+/// # }
+/// ```
+#[must_use = "this locks nothing until you call a method such as `run` or `acquire`"]
 pub struct Lock<R> {
     acquirer: Arc<Acquirer<R>>,
     /// The nodes and settings of the manager.
@@ -94,7 +104,6 @@ impl<R: Runtime> Lock<R> {
     }
 
     /// Sets the time after which a lease expires if it is not renewed.
-    #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
         self.configure(|settings| settings.ttl(ttl))
     }
@@ -105,7 +114,6 @@ impl<R: Runtime> Lock<R> {
     /// The runtime's threads send the renewals. If work computes for long without an `.await`, no
     /// renewal is sent and the lease is lost. Run such work on a thread that owns the lease: see
     /// [`run`](Self::run).
-    #[must_use]
     pub fn auto_renew(self, renewal: impl Into<Renewal>) -> Self {
         self.configure(|settings| settings.auto_renew(renewal))
     }
@@ -125,7 +133,6 @@ impl<R: Runtime> Lock<R> {
     /// # Ok(())
     /// # }
     /// ```
-    #[must_use]
     pub fn hold_at_least(self, span: Duration) -> Self {
         self.configure(|settings| settings.hold_at_least(span))
     }
@@ -151,7 +158,6 @@ impl<R: Runtime> Lock<R> {
     /// digits.
     ///
     /// For a counter that several resources share, use [`shared_fencing`](Self::shared_fencing).
-    #[must_use]
     pub fn fencing(mut self, key: impl Into<Arc<str>>) -> Self {
         self.fencing = Some(key.into());
         self.shares_counter = false;
@@ -167,7 +173,6 @@ impl<R: Runtime> Lock<R> {
     /// same time may get equal tokens.
     ///
     /// On several nodes it does not work through a transport of your own.
-    #[must_use]
     pub fn shared_fencing(mut self, key: impl Into<Arc<str>>) -> Self {
         self.fencing = Some(key.into());
         self.shares_counter = true;
@@ -177,7 +182,6 @@ impl<R: Runtime> Lock<R> {
     /// Stores this text, the host, the process id and the time with each lease, for
     /// [`Manager::holder`](crate::Manager::holder). The text has at most 256 bytes and no control
     /// characters, and may be empty. Each client that can read the key can read it.
-    #[must_use]
     pub fn label(mut self, label: impl Into<Arc<str>>) -> Self {
         self.label = Some(label.into());
         self.rebuild_spec()
@@ -191,7 +195,6 @@ impl<R: Runtime> Lock<R> {
     /// lock.configure(|settings| settings.attempts(10).max_hold(std::time::Duration::from_secs(60)))
     /// # }
     /// ```
-    #[must_use]
     pub fn configure(mut self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Self {
         self.builder = change(self.builder);
         self.rebuild_spec()

@@ -44,6 +44,7 @@ use crate::wait::{AcquireMode, PoolKey};
 /// # Ok(())
 /// # }
 /// ```
+#[must_use = "this locks nothing until you call a method such as `run` or `acquire`"]
 pub struct AnyLock<R> {
     /// The resources in the order in which they were given.
     resources: Arc<[Arc<str>]>,
@@ -85,20 +86,17 @@ impl<R: Runtime> AnyLock<R> {
     }
 
     /// Sets the time after which a lease expires if it is not renewed.
-    #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
         self.configure(|settings| settings.ttl(ttl))
     }
 
     /// Renews the lease automatically while it is held, as [`Lock::auto_renew`] does.
-    #[must_use]
     pub fn auto_renew(self, renewal: impl Into<Renewal>) -> Self {
         self.configure(|settings| settings.auto_renew(renewal))
     }
 
     /// Keeps the resource that the caller gets locked for this long, as [`Lock::hold_at_least`]
     /// does.
-    #[must_use]
     pub fn hold_at_least(self, span: Duration) -> Self {
         self.configure(|settings| settings.hold_at_least(span))
     }
@@ -108,7 +106,6 @@ impl<R: Runtime> AnyLock<R> {
     /// not be one of the resources, and on a cluster it must be in the slot of each.
     ///
     /// On several nodes, prefer [`shared_fencing`](Self::shared_fencing).
-    #[must_use]
     pub fn fencing(self, key: impl Into<Arc<str>>) -> Self {
         let key = key.into();
         self.map(|lock| lock.fencing(Arc::clone(&key)))
@@ -116,7 +113,6 @@ impl<R: Runtime> AnyLock<R> {
 
     /// Does what [`fencing`](Self::fencing) does, but acquires of the other resources cannot make
     /// this one fail. See [`Lock::shared_fencing`].
-    #[must_use]
     pub fn shared_fencing(self, key: impl Into<Arc<str>>) -> Self {
         let key = key.into();
         self.map(|lock| lock.shared_fencing(Arc::clone(&key)))
@@ -124,14 +120,12 @@ impl<R: Runtime> AnyLock<R> {
 
     /// Stores this text, the host, the process id and the time with each lease. See
     /// [`Lock::label`].
-    #[must_use]
     pub fn label(self, label: impl Into<Arc<str>>) -> Self {
         let label = label.into();
         self.map(|lock| lock.label(Arc::clone(&label)))
     }
 
     /// Changes any of the settings.
-    #[must_use]
     pub fn configure(self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Self {
         let Some(first) = self.locks.first() else {
             return self;

@@ -52,6 +52,7 @@ use crate::wait::AcquireMode;
 /// # Ok(())
 /// # }
 /// ```
+#[must_use = "this locks nothing until you call a method such as `run` or `acquire`"]
 pub struct Locks<R> {
     parts: Arc<[Lock<R>]>,
 }
