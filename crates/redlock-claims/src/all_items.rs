@@ -102,7 +102,7 @@ impl<R: Runtime> Claims<R> {
             let count = match reply {
                 Reply::Int(0) => break,
                 Reply::Int(count @ 1..) => count.unsigned_abs(),
-                _ => return Err(Error::Server(unexpected())),
+                _ => return Err(self.server_error(unexpected())),
             };
 
             *revived += count;
@@ -173,7 +173,7 @@ impl<R: Runtime> Claims<R> {
             .await?
         {
             Reply::Int(sign) => Ok(sign.cmp(&0)),
-            _ => Err(Error::Server(unexpected())),
+            _ => Err(self.server_error(unexpected())),
         }
     }
 
@@ -225,6 +225,6 @@ impl<R: Runtime> Claims<R> {
             return Ok(next);
         }
 
-        Err(Error::Server(unexpected()))
+        Err(self.server_error(unexpected()))
     }
 }

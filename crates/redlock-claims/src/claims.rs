@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::lock::Mutex;
+use redlock_core::{Fault, server_at};
 use redlock_driver::{
     Config, ConfigBuilder, Error as LeaseError, Lock, LuaScript, Manager, NotAcquiredReason,
     Renewal, Reply, Runtime, ScriptRunner, cooperative,
@@ -233,8 +234,25 @@ impl<R: Runtime> Claims<R> {
 
         match self.call(script, keys, &arguments).await? {
             Reply::Int(changed @ (0 | 1)) => Ok(changed == 1),
-            _ => Err(Error::Server(unexpected())),
+            _ => Err(self.server_error(unexpected())),
         }
+    }
+
+    /// Returns the error for a fault, with the name of the server in its detail.
+    pub(crate) fn server_error(&self, mut fault: Fault) -> Error {
+        let (Fault::NotExecuted(cause) | Fault::Unknown(cause)) = &mut fault;
+
+        if let [node] = self.manager.health().nodes() {
+            // The name comes last, because the detail of a server's error begins with its code.
+            let server = server_at(node.name());
+            let text = match cause.detail() {
+                Some(detail) => format!("{detail} ({server})"),
+                None => server,
+            };
+            *cause = cause.restated(cause.kind(), text);
+        }
+
+        Error::Server(fault)
     }
 
     /// Returns the last argument of a script that replicas confirm.
@@ -254,7 +272,7 @@ impl<R: Runtime> Claims<R> {
         let call = async {
             let scripts = &self.queue.scripts;
             match scripts.call(script, keys, arguments, timeout).await {
-                Some(reply) => reply.map_err(Error::Server),
+                Some(reply) => reply.map_err(|fault| self.server_error(fault)),
                 None => Err(LeaseError::NoRuntime.into()),
             }
         };

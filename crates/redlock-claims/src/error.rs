@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use redlock_core::server_at;
 use redlock_driver::{ConfigError, Error as LeaseError, Fault};
 use thiserror::Error as ThisError;
 
@@ -80,7 +81,11 @@ fn describe_lease(error: &LeaseError, f: &mut fmt::Formatter<'_>) -> fmt::Result
         LeaseError::NotAcquired(failure) if failure.is_unreachable() => {
             write!(f, "no item was claimed: {}", failure.quorum)
         }
-        LeaseError::NotAcquired(failure) => write!(f, "no item was claimed: {}", failure.reason),
+        LeaseError::NotAcquired(failure) => {
+            write!(f, "no item was claimed: {}", failure.reason)?;
+            let mut nodes = failure.quorum.nodes.iter();
+            nodes.try_for_each(|node| write!(f, " ({})", server_at(&node.name)))
+        }
         LeaseError::NotReleased(replies) => {
             write!(f, "the end of the claim is not confirmed: {replies}")
         }

@@ -84,7 +84,9 @@ impl<R: Runtime> Claims<R> {
             }
 
             for entry in page {
-                let (position, item) = list.read_entry(entry).ok_or(Error::Server(unexpected()))?;
+                let (position, item) = list
+                    .read_entry(entry)
+                    .ok_or_else(|| self.server_error(unexpected()))?;
                 // An entry whose payload was deleted has no item, but the next page begins behind
                 // it.
                 if let Some(mut item) = item {
@@ -117,7 +119,7 @@ impl<R: Runtime> Claims<R> {
 
         match self.call(&scripts::LIST, &keys, &arguments).await? {
             Reply::Array(page) => Ok(page),
-            _ => Err(Error::Server(unexpected())),
+            _ => Err(self.server_error(unexpected())),
         }
     }
 

@@ -58,9 +58,9 @@ impl<R: Runtime> Claims<R> {
     /// - [`Error::Lease`] with `NoRuntime` if no async runtime runs here.
     pub async fn counts(&self) -> Result<Counts, Error> {
         let Reply::Array(numbers) = self.count(&[]).await? else {
-            return Err(Error::Server(unexpected()));
+            return Err(self.server_error(unexpected()));
         };
-        read_counts(&numbers).ok_or(Error::Server(unexpected()))
+        read_counts(&numbers).ok_or_else(|| self.server_error(unexpected()))
     }
 
     /// Counts the items, and finds the age of the oldest. Returns `None` if the queue has never had
@@ -74,7 +74,9 @@ impl<R: Runtime> Claims<R> {
             Reply::Array(numbers) => read_status(&numbers),
             _ => None,
         };
-        status.map(Some).ok_or(Error::Server(unexpected()))
+        status
+            .map(Some)
+            .ok_or_else(|| self.server_error(unexpected()))
     }
 
     async fn count(&self, arguments: &[&[u8]]) -> Result<Reply, Error> {

@@ -69,7 +69,7 @@ impl<R: Runtime> Claims<R> {
 
         match *digits? {
             [digit] => Ok(Added::from_digit(digit)),
-            _ => Err(Error::Server(unexpected())),
+            _ => Err(self.server_error(unexpected())),
         }
     }
 
@@ -198,8 +198,8 @@ impl<R: Runtime> Claims<R> {
 
         let digits = match reply {
             Ok(Reply::Text(digits)) if digits.len() == count => Ok(digits),
-            Ok(_) => Err(Error::Server(unexpected())),
-            Err(fault) => Err(Error::Server(fault)),
+            Ok(_) => Err(self.server_error(unexpected())),
+            Err(fault) => Err(self.server_error(fault)),
         };
         (count, digits)
     }

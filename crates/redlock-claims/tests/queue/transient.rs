@@ -2,7 +2,7 @@
 
 use redis::cmd;
 use redlock_claims::Error;
-use redlock_tests::harness::{FakeServer, HANG_LIMIT, Server, may_own_servers};
+use redlock_tests::harness::{FakeServer, HANG_LIMIT, Server, may_own_servers, unused_address};
 use redlock_tokio::{Config, Manager};
 
 use crate::support::{claim, queue};
@@ -29,6 +29,27 @@ async fn error_of_a_server_is_judged_alike_in_each_call() {
         let not_claimed = queue.try_claim().await.unwrap_err();
         for error in [not_acquired.into(), not_added, not_claimed] {
             assert_eq!(error.is_transient(), is_transient, "{error}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn each_error_names_the_server_once() {
+    let full = FakeServer::with_error("OOM command not allowed");
+
+    for url in [full.url(), format!("redis://{}/", unused_address())] {
+        let queue = queue(&url, "jobs", |settings| settings);
+        let server = format!("Redis at {}", url.split('/').nth(2).unwrap());
+
+        for error in [
+            queue.add("a", "").await.unwrap_err(),
+            queue.add_or_update("a", "").await.unwrap_err(),
+            queue.counts().await.unwrap_err(),
+            queue.failed(1).await.unwrap_err(),
+            queue.remove("a").await.unwrap_err(),
+            queue.try_claim().await.unwrap_err(),
+        ] {
+            assert_eq!(error.to_string().matches(&server).count(), 1, "{error}");
         }
     }
 }

@@ -7,6 +7,7 @@
 use std::cmp::Ordering;
 use std::io;
 
+use redlock_core::{Cause, server_at};
 use redlock_tokio::Config;
 use redlock_tokio::claims::{Claims, Counts, Error};
 
@@ -94,7 +95,7 @@ impl<'a> Queue<'a> {
             (Error::Server(fault), Some(node)) => {
                 let reply = NodeReply::<()> {
                     node: node.name().to_owned(),
-                    reply: Err(fault.cause().clone()),
+                    reply: Err(without_name(fault.cause(), node.name())),
                 };
                 self.store.failure(outcome, &[reply])
             }
@@ -102,6 +103,17 @@ impl<'a> Queue<'a> {
             (error, _) => Failure::internal(outcome, error),
         }
     }
+}
+
+/// Removes the name of the server that a queue appends to a cause. Our messages begin with it.
+fn without_name(cause: &Cause, node: &str) -> Cause {
+    let server = server_at(node);
+    if cause.detail() == Some(&server) {
+        return Cause::new(cause.kind());
+    }
+
+    let text = cause.brief().replace(&format!(" ({server})"), "");
+    cause.restated(cause.kind(), text)
 }
 
 /// Reads what is shown of a queue. Returns `None` if there is no such queue.

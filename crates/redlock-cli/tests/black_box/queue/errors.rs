@@ -66,4 +66,5 @@ fn wrong_options_and_a_node_that_is_down_are_named() {
     .assert(64, "cannot be used with");
     let down = call(&urls[..1], &["queue", "--name", "jobs", "--timeout", "1s"]);
     down.assert(69, &format!("cannot be read: Redis at {}", addresses[0]));
+    assert_eq!(down.stderr.matches("Redis at").count(), 1, "{down:?}");
 }
