@@ -197,7 +197,7 @@ impl<R: Runtime> LeaseInner<R> {
 
         // If there is nothing to do outside the lock, it is kept.
         let wakes_callers = effects.notification.is_some() || effects.last_attempt.is_some();
-        let is_reported = log::is_enabled() || context.events.has_listener();
+        let is_reported = log::may_log(event) || context.events.has_listener();
         if !wakes_callers && !is_reported {
             return state;
         }

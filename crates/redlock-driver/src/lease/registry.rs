@@ -129,7 +129,7 @@ impl<R: Runtime> Context<R> {
         time: Option<Duration>,
         scope: Option<&LogScope>,
     ) {
-        if log::is_enabled() {
+        if log::may_log(event) {
             log::event(spec, self.runtime.now(), event, time, scope);
         }
     }

@@ -1,5 +1,6 @@
 //! Logs what happens to leases with `tracing`. Tokens and credentials are never logged.
 
+use std::io::Write as _;
 use std::mem;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use redlock_core::{
 use tracing::dispatcher::{self, DefaultGuard, Dispatch};
 use tracing::level_filters::LevelFilter;
 use tracing::span::Entered;
+use tracing::subscriber::NoSubscriber;
 use tracing::{Span, debug, info, trace, warn};
 
 use super::overload::is_overload;
@@ -68,7 +70,22 @@ impl LogScope {
 /// Returns whether this thread uses `subscriber` already.
 fn is_default(subscriber: &Dispatch) -> bool {
     // `Dispatch` cannot be compared, and shows the address of its subscriber only in `Debug`.
-    dispatcher::get_default(|default| format!("{default:?}") == format!("{subscriber:?}"))
+    dispatcher::get_default(|default| {
+        let are_global = is_global(default) && is_global(subscriber);
+        are_global || format!("{default:?}") == format!("{subscriber:?}")
+    })
+}
+
+/// Returns whether this is known to be the global subscriber. That takes a fraction of the time for
+/// which its address would be formatted.
+fn is_global(subscriber: &Dispatch) -> bool {
+    const NAME: &[u8] = b"Dispatch::Global";
+
+    // The formatting ends with an error when the buffer is full.
+    let mut start = [0; NAME.len()];
+    let _ = write!(&mut start[..], "{subscriber:?}");
+
+    start == NAME && !subscriber.is::<NoSubscriber>()
 }
 
 impl Drop for LogScope {
@@ -133,6 +150,24 @@ pub(crate) fn logs_replies() -> bool {
 #[inline]
 pub(crate) fn is_enabled() -> bool {
     LevelFilter::current() != LevelFilter::OFF || log::max_level() != log::LevelFilter::Off
+}
+
+/// Returns whether [`event`] may log this event. Asking first saves a lease without trouble from
+/// entering its span.
+#[inline]
+pub(crate) fn may_log(event: &Event) -> bool {
+    match event {
+        // A filter can depend on the span, so only the highest level of all filters tells.
+        Event::Acquired { .. }
+        | Event::Renewed { .. }
+        | Event::Extended { .. }
+        | Event::AttemptFailed { .. }
+        | Event::Released(ReleaseOutcome::Released) => {
+            LevelFilter::current() >= LevelFilter::DEBUG
+                || log::max_level() >= log::LevelFilter::Debug
+        }
+        _ => is_enabled(),
+    }
 }
 
 /// Logs an event of a lease. `time` is how long the caller has waited or held, if that ends with
