@@ -22,7 +22,6 @@ mod options;
 mod overload;
 mod plots;
 mod several;
-mod slow;
 mod subject;
 mod waiting;
 mod workers;
@@ -66,9 +65,7 @@ fn run(options: &Options) -> Result<(), Failure> {
             Group::Contention => contentions(options)?,
             Group::Waiting => waiting::growth::run(options)?,
             Group::Faults => waiting::faults::run(options)?,
-            Group::Sites => waiting::sites::run(options)?,
             Group::Several => several::run(options)?,
-            Group::Slow => slow::run(options)?,
             Group::Everyday => everyday::run(options)?,
             Group::Overload => overload::run(options)?,
             Group::Etcd => waiting::etcd::run(options)?,

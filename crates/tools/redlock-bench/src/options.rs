@@ -11,9 +11,7 @@ pub(crate) enum Group {
     Contention,
     Waiting,
     Faults,
-    Sites,
     Several,
-    Slow,
     Everyday,
     Overload,
     Etcd,
@@ -25,16 +23,14 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::Cycles,
         Self::Connections,
         Self::HolderChange,
         Self::Contention,
         Self::Waiting,
         Self::Faults,
-        Self::Sites,
         Self::Several,
-        Self::Slow,
         Self::Everyday,
         Self::Overload,
         Self::Etcd,
@@ -53,9 +49,7 @@ impl Group {
             Self::Contention => "contention",
             Self::Waiting => "waiting",
             Self::Faults => "faults",
-            Self::Sites => "sites",
             Self::Several => "several",
-            Self::Slow => "slow",
             Self::Everyday => "everyday",
             Self::Overload => "overload",
             Self::Etcd => "etcd",

@@ -4,7 +4,6 @@
 
 mod deployment;
 mod fleet;
-mod outage;
 mod pod;
 mod servers;
 mod service;
@@ -18,7 +17,6 @@ use redlock_tests::harness::Server;
 
 use self::deployment::Deployment;
 use self::fleet::Fleet;
-use self::outage::Outage;
 use self::pod::{MAX_THREADS, Work};
 use self::service::Service;
 use crate::failure::Failure;
@@ -46,7 +44,6 @@ enum Row {
     Plot,
     Fleet(Fleet),
     FleetPlot,
-    Outage(Outage),
 }
 
 #[derive(Clone, Copy)]
@@ -94,7 +91,6 @@ pub(crate) fn main(arguments: &[String]) -> Result<(), Failure> {
             Row::Plot => plot().await,
             Row::Fleet(fleet) => fleet.measure().await,
             Row::FleetPlot => fleet::plot().await,
-            Row::Outage(outage) => outage.measure().await,
         }
     })?;
 
@@ -151,9 +147,6 @@ fn rows() -> Vec<(String, Row)> {
 
     for (name, fleet) in fleet::ALL {
         rows.push((format!("fleet, {name}"), Row::Fleet(*fleet)));
-    }
-    for (name, outage) in outage::ALL {
-        rows.push((format!("fleet, {name}"), Row::Outage(outage)));
     }
     rows.push(("fleet, served over time".to_owned(), Row::FleetPlot));
 

@@ -4,7 +4,6 @@ pub(crate) mod etcd;
 pub(crate) mod faults;
 pub(crate) mod growth;
 pub(crate) mod relay;
-pub(crate) mod sites;
 
 use std::time::Duration;
 
