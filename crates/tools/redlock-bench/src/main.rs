@@ -27,6 +27,7 @@ mod waiting;
 mod workers;
 
 use blocking::Blocking;
+use clap::Parser as _;
 use contention::Contention;
 use cycles::figures;
 use cycles::workload::Workload;
@@ -45,7 +46,7 @@ fn main() -> Result<(), Failure> {
         Some((role, arguments)) if role == instructions::ROLE => instructions::main(arguments),
         Some((role, arguments)) if role == waiting::relay::ROLE => waiting::relay::main(arguments),
         Some((role, arguments)) if role == overload::ROLE => overload::main(arguments),
-        _ => run(&Options::parse(&arguments)?),
+        _ => run(&Options::parse()),
     }
 }
 

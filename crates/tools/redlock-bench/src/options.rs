@@ -1,6 +1,6 @@
 //! Parses the command line.
 
-use crate::failure::Failure;
+use clap::Parser;
 
 /// The groups of workloads, in the order in which they run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,63 +62,40 @@ impl Group {
     }
 }
 
-#[derive(Debug, Default, PartialEq, Eq)]
+/// Measures what leases cost, beside the bare commands and other libraries.
+#[derive(Debug, Parser)]
+#[command(bin_name = "cargo xtask bench")]
 pub(crate) struct Options {
     /// How often each subject runs each workload of the cycles.
-    rounds: Option<usize>,
+    #[arg(default_value_t = 7)]
+    rounds: usize,
+    /// Runs only the groups or workloads that have this in their names.
+    #[arg(long)]
     only: Option<String>,
     /// Runs also the workloads that take a minute each.
+    #[arg(long)]
     pub(crate) long: bool,
     /// Counts instructions instead of measuring time.
+    #[arg(long)]
     pub(crate) instructions: bool,
     /// Fails if the core takes more instructions than are on record.
+    #[arg(long, requires = "instructions")]
     pub(crate) check: bool,
 }
 
 impl Options {
-    pub(crate) fn parse(words: &[String]) -> Result<Self, Failure> {
-        let mut options = Self::default();
-        let mut words = words.iter();
-        while let Some(word) = words.next() {
-            let mut value = || {
-                words
-                    .next()
-                    .cloned()
-                    .ok_or_else(|| format!("{word} needs a value"))
-            };
-            match word.as_str() {
-                // Scripts may name this group as released states do.
-                "--only" => {
-                    options.only = Some(value()?.replace("hand-over", Group::HolderChange.name()));
-                }
-                "--long" => options.long = true,
-                "--instructions" => options.instructions = true,
-                "--check" => options.check = true,
-                rounds if options.rounds.is_none() && !rounds.starts_with('-') => {
-                    options.rounds = Some(
-                        rounds
-                            .parse()
-                            .map_err(|_| format!("not a number of rounds: {rounds}"))?,
-                    );
-                }
-                _ => return Err(format!("bench has no option {word}").into()),
-            }
-        }
-        if options.check && !options.instructions {
-            return Err("--check needs --instructions".into());
-        }
-        Ok(options)
-    }
-
     pub(crate) fn rounds(&self) -> usize {
-        self.rounds.unwrap_or(7)
+        self.rounds
     }
 
     /// Returns whether to run a workload. `--only` takes a part of its name or of its group's name. A long workload
     /// runs only with `--long`, but those of `held` and `overload` also run if `--only` names them.
     pub(crate) fn wants(&self, group: Group, workload: &str, long: bool) -> bool {
         let is_long = long && !self.long;
-        match &self.only {
+        // Scripts may name this group as released states do.
+        let rename = |only: &String| only.replace("hand-over", Group::HolderChange.name());
+
+        match &self.only.as_ref().map(rename) {
             Some(only) if matches!(group, Group::Held | Group::Overload) => {
                 // `etcd` is a group, and also a part of the names of rows that take minutes.
                 let names_a_group = Group::ALL.iter().any(|group| group.name() == only);
@@ -135,9 +112,8 @@ impl Options {
 mod tests {
     use super::*;
 
-    fn parse(line: &str) -> Result<Options, String> {
-        let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-        Options::parse(&words).map_err(|error| error.to_string())
+    fn parse(line: &str) -> Result<Options, clap::Error> {
+        Options::try_parse_from(format!("bench {line}").split_whitespace())
     }
 
     #[test]
@@ -146,24 +122,7 @@ mod tests {
         let options = parse("3 --only hand --long").unwrap();
         assert_eq!((options.rounds(), options.long), (3, true));
         assert!(parse("--instructions --check").unwrap().check);
-    }
-
-    #[test]
-    fn unknown_arguments_are_named() {
-        assert_eq!(
-            parse("--lnog"),
-            Err("bench has no option --lnog".to_owned())
-        );
-        assert_eq!(parse("3 4"), Err("bench has no option 4".to_owned()));
-        assert_eq!(
-            parse("many"),
-            Err("not a number of rounds: many".to_owned())
-        );
-        assert_eq!(parse("--only"), Err("--only needs a value".to_owned()));
-        assert_eq!(
-            parse("--check"),
-            Err("--check needs --instructions".to_owned())
-        );
+        assert!(parse("--check").is_err());
     }
 
     #[test]

@@ -4,26 +4,26 @@
 
 mod cli;
 
-use std::env;
 use std::process::ExitCode;
 use std::time::Instant;
 
+use clap::Parser as _;
 use redlock_sim::{Batch, Mode, Scenario, Violation, run_traced};
 
-use cli::{Command, HELP};
+use cli::Options;
 
 fn main() -> ExitCode {
-    match Command::parse(env::args().skip(1)) {
-        Ok(Command::Run(batch)) => run(&batch),
-        Ok(Command::Show { seed, mode, trace }) => run_seed(seed, mode, trace),
-        Ok(Command::Help) => {
-            print!("{HELP}");
-            ExitCode::SUCCESS
-        }
-        Err(message) => {
-            eprint!("sim: {message}\n\n{HELP}");
-            ExitCode::from(64)
-        }
+    let Options {
+        seeds,
+        from,
+        seed,
+        trace,
+        mode,
+    } = Options::parse();
+
+    match seed {
+        Some(seed) => run_seed(seed, mode, trace),
+        None => run(&Batch { from, seeds, mode }),
     }
 }
 

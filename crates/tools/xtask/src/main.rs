@@ -152,6 +152,8 @@ impl Task {
         let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
         match words.as_slice() {
             [] => Err("which task?".to_owned()),
+            // Only the simulator's own help lists its modes.
+            ["sim", ..] => Ok(Self::Sim(arguments[1..].to_vec())),
             ["help" | "--help" | "-h", ..] | [_, "--help" | "-h", ..] => Ok(Self::Help),
             ["api"] => Ok(Self::Api),
             ["api", "--write"] => Ok(Self::WriteApi),
@@ -171,7 +173,6 @@ impl Task {
             ["released"] => Ok(Self::Released),
             ["servers"] => servers::select("all").map(Self::Servers),
             ["servers", names] => servers::select(names).map(Self::Servers),
-            ["sim", ..] => Ok(Self::Sim(arguments[1..].to_vec())),
             ["test", options @ ..] => test::Options::parse(options).map(Self::Test),
             ["upgrade"] => Ok(Self::Upgrade(String::new())),
             ["upgrade", prefix] => Ok(Self::Upgrade((*prefix).to_owned())),
