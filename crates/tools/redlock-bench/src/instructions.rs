@@ -6,12 +6,13 @@
 use std::process::Command;
 
 use redlock_tests::harness::Server;
+use tracing::Instrument as _;
 
 use crate::core_program;
 use crate::failure::Failure;
 use crate::measure::runtime::in_one_thread;
 use crate::measure::servers::{servers, urls};
-use crate::subject::{Kind, Stragglers, Subject};
+use crate::subject::{Call, Kind, Stragglers, Subject};
 
 /// Prints all figures. With `check`, prints only the core's, and fails if it is more than 5 % above the one on record.
 pub(crate) fn count(check: bool) -> Result<(), Failure> {
@@ -34,22 +35,34 @@ pub(crate) fn count(check: bool) -> Result<(), Failure> {
     };
     for (tasks, few, many) in [(1, 200, 1_200), (64, 5, 25)] {
         for kind in [Kind::Baseline, Kind::Redlock] {
-            let cycle = count_cycle(kind, tasks, [few, many], server)?;
+            let cycle = count_cycle(kind, Call::Acquire, tasks, [few, many], server)?;
             print(
                 &format!("{}: a cycle, 1 node, {tasks} at once", kind.name()),
                 cycle,
             );
         }
     }
+    for kind in Kind::ALL {
+        let cycle = count_cycle(kind, Call::RunInSpan, 1, [200, 1_200], server)?;
+        print(&format!("{}: a cycle in a span", kind.name()), cycle);
+    }
     Ok(())
 }
 
 /// Runs the process that is counted: the cycles of some tasks on one thread.
 pub(crate) fn main(arguments: &[String]) -> Result<(), Failure> {
-    let [kind, tasks, cycles, url] = arguments else {
-        return Err("expected a subject, the numbers of tasks and cycles, and a URL".into());
+    let [kind, in_span, tasks, cycles, url] = arguments else {
+        return Err(
+            "expected a subject, true for a span, the numbers of tasks and cycles, and a URL"
+                .into(),
+        );
     };
     let (tasks, cycles): (usize, usize) = (tasks.parse()?, cycles.parse()?);
+    let call = if in_span.parse()? {
+        Call::RunInSpan
+    } else {
+        Call::Acquire
+    };
     in_one_thread(async {
         let kind = Kind::ALL
             .into_iter()
@@ -59,14 +72,15 @@ pub(crate) fn main(arguments: &[String]) -> Result<(), Failure> {
         let mut running = tokio::task::JoinSet::new();
         for task in 0..tasks {
             let subject = subject.clone();
-            running.spawn(async move {
+            let work = async move {
                 let mut stragglers = Stragglers::default();
                 let resource = format!("bench:instructions:{task}");
                 for _ in 0..cycles {
-                    subject.cycle(&resource, &mut stragglers).await?;
+                    subject.cycle(call, &resource, &mut stragglers).await?;
                 }
                 Ok::<_, Failure>(())
-            });
+            };
+            running.spawn(work.instrument(call.span()));
         }
         while let Some(done) = running.join_next().await {
             done??;
@@ -89,6 +103,7 @@ fn count_core() -> Result<f64, Failure> {
 
 fn count_cycle(
     kind: Kind,
+    call: Call,
     tasks: u32,
     [few, many]: [u32; 2],
     server: &Server,
@@ -101,6 +116,7 @@ fn count_cycle(
             let arguments = [
                 ROLE,
                 kind.name(),
+                &(call == Call::RunInSpan).to_string(),
                 &tasks.to_string(),
                 &cycles.to_string(),
                 url,

@@ -87,6 +87,12 @@ fn run(options: &Options) -> Result<(), Failure> {
             Group::Held | Group::Core => {}
         }
     }
+
+    // This comes last, because its subscriber cannot be removed.
+    if options.wants(Group::Cycles, Workload::IN_SPAN.name, false) {
+        println!("\n{}", figures::HEAD);
+        cycles::compare(&Workload::IN_SPAN, &servers(1)?, options.rounds())?;
+    }
     Ok(())
 }
 

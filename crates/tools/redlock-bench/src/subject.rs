@@ -1,5 +1,6 @@
 //! The subjects that are measured: the bare commands, this library and `rslock`.
 
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,8 +9,9 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, IntoConnectionInfo, RedisResult, Script, Value};
-use redlock_tokio::{Config, Manager};
+use redlock_tokio::{Config, Manager, Renewal};
 use rslock::LockManager;
+use tracing::Span;
 
 use crate::failure::Failure;
 
@@ -46,6 +48,27 @@ impl Kind {
     }
 }
 
+/// How a task takes its leases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Call {
+    Acquire,
+    /// The README's call: `run` with renewal. It is in a span, under a subscriber at INFO.
+    RunInSpan,
+}
+
+impl Call {
+    /// Returns the span for a task. Its subscriber is global, so it stays for all later workloads.
+    pub(crate) fn span(self) -> Span {
+        if self == Self::Acquire {
+            return Span::none();
+        }
+
+        // Only the first call installs it.
+        let _ = tracing_subscriber::fmt().with_writer(io::sink).try_init();
+        tracing::info_span!("request")
+    }
+}
+
 /// Creates a manager with the default settings.
 pub(crate) fn manager(urls: &[String]) -> Result<Manager, Failure> {
     Ok(match urls {
@@ -75,6 +98,7 @@ impl Subject {
     #[expect(clippy::disallowed_methods, reason = "a bench measures real time")]
     pub(crate) async fn cycle(
         &self,
+        call: Call,
         resource: &str,
         stragglers: &mut Stragglers,
     ) -> Result<[Duration; 2], Failure> {
@@ -85,6 +109,11 @@ impl Subject {
                 let acquired = started.elapsed();
                 let releases = baseline.release(resource).await?;
                 *stragglers = [acquires, releases];
+                Ok([acquired, started.elapsed() - acquired])
+            }
+            Self::Redlock(manager) if call == Call::RunInSpan => {
+                let lock = manager.lock(resource).auto_renew(Renewal::ThirdOfTtl);
+                let acquired = lock.run(async move |_| started.elapsed()).await?;
                 Ok([acquired, started.elapsed() - acquired])
             }
             Self::Redlock(manager) => {

@@ -14,7 +14,7 @@ use crate::measure::cpu_time::cpu_time;
 use crate::measure::runtime::in_one_thread;
 use crate::measure::servers::tls_server;
 use crate::options::{Group, Options};
-use crate::subject::{Baseline, Kind, Stragglers, Subject};
+use crate::subject::{Baseline, Call, Kind, Stragglers, Subject};
 
 const KINDS: [Kind; 2] = [Kind::Baseline, Kind::Redlock];
 
@@ -171,7 +171,7 @@ async fn after_silence(client: &Client) -> Result<[Vec<Figures>; 2], Failure> {
             let ((times, cpu), before) = (&mut cycles[subject.kind() as usize], cpu_time()?);
             times.push(
                 subject
-                    .cycle("bench:silence", &mut Stragglers::default())
+                    .cycle(Call::Acquire, "bench:silence", &mut Stragglers::default())
                     .await?,
             );
             *cpu += cpu_time()?.saturating_sub(before);

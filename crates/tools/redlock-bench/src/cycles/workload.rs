@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use redlock_tests::harness::Server;
 use tokio::task::JoinSet;
+use tracing::Instrument as _;
 
 use super::figures::Figures;
 use crate::failure::Failure;
 use crate::measure::cpu_time::cpu_time;
 use crate::measure::runtime::Threads;
-use crate::subject::{Kind, Stragglers, Subject};
+use crate::subject::{Call, Kind, Stragglers, Subject};
 
 /// The number of nodes and tasks, and the conditions under which they run.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +23,7 @@ pub(crate) struct Workload {
     cycles: usize,
     pub(super) outage: Outage,
     pub(super) threads: Threads,
+    call: Call,
 }
 
 /// The state of the last node.
@@ -67,6 +69,11 @@ impl Workload {
         Self::new("alone, one of 5 down", 5, 1, 500, Outage::Down),
     ];
 
+    pub(crate) const IN_SPAN: Self = Self {
+        call: Call::RunInSpan,
+        ..Self::new("alone, run in a span", 1, 1, 2_000, Outage::None)
+    };
+
     pub(super) const fn new(
         name: &'static str,
         nodes: usize,
@@ -88,6 +95,7 @@ impl Workload {
             cycles,
             outage,
             threads,
+            call: Call::Acquire,
         }
     }
 
@@ -118,14 +126,16 @@ impl Workload {
             let subject = subject.clone();
             let resource: Arc<str> =
                 format!("bench:{}:{round}:{task}", subject.kind().name()).into();
-            tasks.spawn(async move {
+            let call = self.call;
+            let work = async move {
                 let mut times = Vec::with_capacity(cycles);
                 let mut stragglers = Stragglers::default();
                 for _ in 0..cycles {
-                    times.push(subject.cycle(&resource, &mut stragglers).await?);
+                    times.push(subject.cycle(call, &resource, &mut stragglers).await?);
                 }
                 Ok::<_, Failure>(times)
-            });
+            };
+            tasks.spawn(work.instrument(call.span()));
         }
         let mut times = Vec::with_capacity(self.tasks * cycles);
         while let Some(done) = tasks.join_next().await {

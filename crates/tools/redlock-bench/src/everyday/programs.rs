@@ -24,6 +24,8 @@ use crate::subject::Kind;
 pub(super) enum Program {
     /// Locks a new resource for each request.
     Requests,
+    /// Does the same, and keeps trying for [`PATIENCE`].
+    PatientRequests,
     /// Holds one renewed lease.
     Leader,
     /// Three clients ask for one lock at the same times. Each has another history.
@@ -33,8 +35,13 @@ pub(super) enum Program {
 }
 
 impl Program {
-    pub(super) const ALL: [Self; 4] =
-        [Self::Requests, Self::Leader, Self::Contenders, Self::Worker];
+    pub(super) const ALL: [Self; 5] = [
+        Self::Requests,
+        Self::PatientRequests,
+        Self::Leader,
+        Self::Contenders,
+        Self::Worker,
+    ];
 
     /// Returns the libraries that can run it. Queues and the lock of redis-rs need a single node.
     pub(super) const fn libraries(self, nodes: usize) -> &'static [Kind] {
@@ -49,6 +56,7 @@ impl Program {
     const fn name(self) -> &'static str {
         match self {
             Self::Requests => "requests",
+            Self::PatientRequests => "within-5s",
             Self::Leader => "leader",
             Self::Contenders => "contenders",
             Self::Worker => "worker",
@@ -93,7 +101,9 @@ impl Row {
 
         sleep_until(schedule.connect_at()).await;
         match self.program {
-            Program::Requests => self.requests(network, &key, schedule).await,
+            Program::Requests | Program::PatientRequests => {
+                self.requests(network, &key, schedule).await
+            }
             Program::Leader => self.leader(network, &key, schedule).await,
             Program::Contenders => self.contenders(index, &key, schedule).await,
             Program::Worker => self.worker(network, &key, schedule).await,
@@ -102,7 +112,7 @@ impl Row {
 
     /// Counts the requests whose key is still on a node. The keys of other programs expire too soon.
     pub(super) fn count_keys_left(&self) {
-        if self.program != Program::Requests {
+        if !matches!(self.program, Program::Requests | Program::PatientRequests) {
             return;
         }
 
@@ -133,10 +143,11 @@ impl Row {
         schedule: Schedule,
     ) -> Result<(), Failure> {
         let client = Client::connect(self.kind, &network.urls()).await?;
+        let patience = (self.program == Program::PatientRequests).then_some(PATIENCE);
 
         let request = async |number| {
             let key = format!("{key}:{number}");
-            let call = client.run(&key, REQUEST_TTL, None, work());
+            let call = client.run(&key, REQUEST_TTL, patience, work());
             self.measure(network, schedule, call).await;
         };
         schedule

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::PATIENCE;
 use super::deployment::Deployment;
 use crate::failure::Failure;
-use crate::subject::{Kind, Stragglers, Subject};
+use crate::subject::{self, Kind, Stragglers, Subject};
 
 /// What a request does.
 #[derive(Clone, Copy)]
@@ -152,7 +152,7 @@ impl Pod {
             }
             Self::Library(subject, limit) => {
                 let mut stragglers = Stragglers::default();
-                let cycle = subject.cycle(&resource, &mut stragglers);
+                let cycle = subject.cycle(subject::Call::Acquire, &resource, &mut stragglers);
                 matches!(timeout(*limit, cycle).await, Ok(Ok(_)))
             }
         }
