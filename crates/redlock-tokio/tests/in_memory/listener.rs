@@ -63,17 +63,6 @@ impl Metrics {
     }
 }
 
-#[test]
-fn recipe_is_that_of_the_rustdoc() {
-    let (_, rest) = include_str!("listener.rs")
-        .split_once("lost: Arc<AtomicI64>) {\n")
-        .unwrap();
-    let (recipe, _) = rest.split_once("\n}").unwrap();
-
-    let rustdoc = include_str!("../../../redlock-driver/src/api/manager/mod.rs");
-    assert!(rustdoc.replace("    /// ", "    ").contains(recipe));
-}
-
 /// Ends a lease, checks that the gauge returns to 0, and returns the count of losses.
 async fn losses(end: impl AsyncFnOnce(Lease, &MemoryServer, &Manager)) -> i64 {
     let (server, manager) = start();

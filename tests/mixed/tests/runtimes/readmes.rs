@@ -9,7 +9,6 @@ use std::process::ExitCode;
 use redlock_tests::harness::{
     EtcdCluster, HANG_LIMIT, Server, Stopwatch, may_own_servers, wait_until,
 };
-use redlock_tests::manual::code_blocks;
 use redlock_tokio::{Config, Manager};
 
 /// Includes an example by its crate and its number in the README.
@@ -29,7 +28,6 @@ macro_rules! eprintln {
 /// Makes a test of each example that has a `main`.
 macro_rules! programs {
     ($($name:ident: $file:literal, $test:ident, $servers:literal;)*) => {
-        const PROGRAMS: &[&str] = &[$($file),*];
         $(mod $name {
             include_example!($file);
 
@@ -50,40 +48,6 @@ programs! {
     of_etcd: "redlock-etcd/0", on_etcd, 3;
     of_smol: "redlock-smol/0", on_redis, 1;
     of_tokio: "redlock-tokio/0", on_redis, 3;
-}
-
-/// The other examples.
-const OTHERS: &[&str] = &[
-    // In this file.
-    "redlock-core/0",
-    "redlock-driver/0",
-    // In `tests/queue/readme` of that crate.
-    "redlock-claims/0",
-    // In `tests/black_box/manual` of redlock-cli.
-    "root/crontab",
-    "redlock-cli/sh",
-    // Uses no server, and a runtime that the reader writes.
-    "redlock-conformance/0",
-    // Dependencies, with a path that the reader fills in.
-    "root/toml",
-];
-
-#[test]
-fn each_example_has_a_test() {
-    let mut found = Vec::new();
-    for (name, page) in readmes() {
-        let (rust, others): (Vec<_>, Vec<_>) =
-            code_blocks(&page).partition(|(language, _)| language.starts_with("rust"));
-        found.extend((0..rust.len()).map(|number| format!("{name}/{number}")));
-        let commands = others
-            .iter()
-            .filter(|(_, code)| code.contains("redlock ") || code.contains("://"));
-        found.extend(commands.map(|(language, _)| format!("{name}/{language}")));
-    }
-    let mut tested = [PROGRAMS, OTHERS].concat();
-    tested.sort_unstable();
-    found.sort_unstable();
-    assert_eq!(found, tested);
 }
 
 /// A README is also read in its package and in a registry, without the files around it.

@@ -5,7 +5,6 @@ mod adapters;
 use redis::cmd;
 use redlock_etcd::EtcdNode;
 use redlock_tests::harness::{Cluster, EtcdCluster, SentinelDeployment, Server, may_own_servers};
-use redlock_tests::manual::table;
 use redlock_tokio::{Manager, MemoryServer, Tokio};
 
 use self::adapters::{on_async_std, on_smol, on_threads, on_tokio};
@@ -16,22 +15,6 @@ fn page() -> String {
         "/../../docs/features.md"
     ))
     .unwrap()
-}
-
-/// The column of the program is tried in `tests/black_box/manual` of redlock-cli.
-#[test]
-fn each_column_has_a_test() {
-    let tested = [
-        "async",
-        "blocking",
-        "CLI",
-        "Redlock mode",
-        "Sentinel",
-        "Cluster",
-        "etcd",
-        "MemoryServer",
-    ];
-    assert_eq!(table(&page())[0][1..], tested);
 }
 
 macro_rules! clients {

@@ -190,7 +190,6 @@ const OPERATIONS: &[Selection] = &[
             "--skip=planned::",
             "--skip=repeated::",
             "--skip=paused::",
-            "--skip=table_and_drills",
             "--test-threads=4",
         ],
     ),
