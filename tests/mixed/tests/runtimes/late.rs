@@ -171,9 +171,13 @@ impl Servers {
 
         // The short timeouts may also expire because the machine is busy.
         if is_long() {
-            // Each connection is replaced for its age, after 25 s at the earliest.
+            // Each connection is replaced for its age, after 25 s at the earliest. A dial that the
+            // blocked thread holds up for a second begins a further attempt, so it can open two.
             for (before, after) in before.into_iter().zip(connections()) {
-                assert!(after <= before * (1 + 300 / 25), "{before}, then {after}");
+                assert!(
+                    after <= before * (1 + 2 * (300 / 25)),
+                    "{before}, then {after}"
+                );
             }
             for node in self.relays.iter().map(Relay::address).chain(["own"]) {
                 assert_eq!(warnings.outages_of(node), [""; 0], "{node}");
