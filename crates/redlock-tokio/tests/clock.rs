@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use redlock_tests::harness::{HANG_LIMIT, Server, Stopwatch, may_shift_clocks, report};
+use redlock_tests::harness::{HANG_LIMIT, Server, Stopwatch, may_shift_clocks};
 use redlock_tokio::{Config, Error, LossReason, Manager};
 
 const TTL: Duration = Duration::from_secs(10);
@@ -65,21 +65,13 @@ async fn minority_with_clocks_ahead_loses_only_its_votes() {
     .await;
     jump(&nodes[..2], "minority").await;
     // The other client has the two keys, which are no majority.
-    let watch = Stopwatch::start();
     assert!(theirs.lock("minority").acquire().await.is_err());
     lease.extend(TTL).await.unwrap();
-    let took = watch.elapsed();
     lease.release().await.unwrap();
     wait_for("no key is left", || {
         nodes.iter().all(|node| node.keys().is_empty())
     })
     .await;
-    report(
-        "clocks of two of five nodes 20 s ahead",
-        "nothing; still held, extended",
-        took,
-        "no key",
-    );
 }
 
 /// Redlock cannot prevent this: if a majority of clocks jumps ahead, another client can acquire the lease.
@@ -101,11 +93,9 @@ async fn majority_with_clocks_ahead_allows_two_holders_until_the_next_renewal() 
     })
     .await;
     jump(&nodes[..3], "majority").await;
-    let watch = Stopwatch::start();
     let other = theirs.lock("majority").acquire().await.unwrap();
     let (both, renewed) = (lease.is_valid(), ours.stats().renewed);
     assert_eq!(lease.lost().await, LossReason::Refused);
-    let took = watch.elapsed();
     assert!(both, "the renewal came before the check");
     assert_eq!(ours.stats().renewed, renewed, "a later renewal noticed it");
     other.release().await.unwrap();
@@ -114,12 +104,6 @@ async fn majority_with_clocks_ahead_allows_two_holders_until_the_next_renewal() 
         nodes.iter().all(|node| node.keys().is_empty())
     })
     .await;
-    report(
-        "clocks of three of five nodes 20 s ahead",
-        "another holder, and the loss (refused) at the next renewal",
-        took,
-        "no key",
-    );
 }
 
 /// The same on one node. The fencing tokens put the two holders in order.
@@ -143,25 +127,17 @@ async fn single_node_with_its_clock_ahead_allows_two_holders_with_ordered_tokens
         .unwrap();
     assert!(lease.is_valid(), "the first holder does not know yet");
     assert!(other.fencing_token() > lease.fencing_token());
-    let watch = Stopwatch::start();
     let result = lease.extend(TTL).await.unwrap_err();
     assert!(
         matches!(&result, Error::LockLost(lost) if lost.reason == LossReason::Refused),
         "{result}"
     );
-    let took = watch.elapsed();
     assert!(other.is_valid());
     assert_eq!(
         nodes[0].get("single"),
         Some(other.token().to_hex().as_str().to_owned())
     );
     other.release().await.unwrap();
-    report(
-        "clock of the only node 20 s ahead",
-        "another holder, with a higher fencing token; the loss (refused) at the next extension",
-        took,
-        "no key",
-    );
 }
 
 #[test]
@@ -188,7 +164,6 @@ fn clock_set_back_keeps_the_key_of_a_dead_holder() {
         nodes[..clocks]
             .iter()
             .for_each(|node| node.shift_clock(-HOUR));
-        let watch = Stopwatch::start();
 
         let runtime = tokio::runtime::Runtime::new().unwrap();
         runtime.block_on(async {
@@ -202,24 +177,11 @@ fn clock_set_back_keeps_the_key_of_a_dead_holder() {
             assert!(is_taken(lock.acquire().await));
             let patience = if count == 1 { ttl } else { HANG_LIMIT };
             let waited = lock.acquire_within(patience).await;
-            let took = watch.elapsed();
             assert!(kept());
             if count == 1 {
                 assert!(waited.is_err());
-                report(
-                    "clock of the only node an hour back",
-                    "taken",
-                    took,
-                    "a dead holder's key, an hour longer",
-                );
             } else {
                 drop(waited.unwrap());
-                report(
-                    "clocks of two of five nodes an hour back",
-                    "acquired from the others when the dead holder's ttl was over",
-                    took,
-                    "a dead holder's key on the two, an hour longer",
-                );
             }
         });
     }
@@ -233,16 +195,9 @@ async fn clock_set_back_does_not_affect_a_live_holder() {
     };
     let lease = ours.lock("living").acquire().await.unwrap();
     nodes[0].shift_clock(-HOUR);
-    let watch = Stopwatch::start();
     lease.extend(TTL).await.unwrap();
     lease.release().await.unwrap();
     assert_eq!(nodes[0].keys(), Vec::<String>::new());
-    report(
-        "clock of the only node an hour back, holder alive",
-        "nothing",
-        watch.elapsed(),
-        "no key",
-    );
 }
 
 /// Sets the clocks ahead, and waits until the key has expired.

@@ -17,7 +17,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 use std::{env, fs, thread};
 
-use redlock_tests::harness::{HANG_LIMIT, Stopwatch, report, shared_primaries, unique, wait_until};
+use redlock_tests::harness::{HANG_LIMIT, Stopwatch, shared_primaries, unique, wait_until};
 use redlock_tokio::{Config, FencingToken, Manager, Renewal};
 use rusqlite::{Connection, params};
 
@@ -33,13 +33,7 @@ fn continued_process_notices_the_loss_and_its_late_write_is_refused() {
     let told = (0..5)
         .map(|_| stop_for_too_long())
         .find(|took| *took < Duration::from_millis(300));
-    let told = told.expect("the client notices the loss within 300 ms in one of five tries");
-    report(
-        "client stopped beyond its ttl (SIGSTOP), and continued",
-        "lost: its validity ran out; its late write is refused",
-        told,
-        "no key",
-    );
+    told.expect("the client notices the loss within 300 ms in one of five tries");
 }
 
 /// Returns how long the client took to notice the loss.

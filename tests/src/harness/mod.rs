@@ -23,7 +23,6 @@
 //! | an address that refuses connections | [`unused_address`] |
 //! | to wait or to measure | [`wait_until`], [`HANG_LIMIT`], [`Stopwatch`] |
 //! | what the library has logged about a node | [`Warnings`] |
-//! | to print the effects of a fault | [`report()`] |
 //!
 //! All calls block the thread until they are done, and panic with the reason if they fail. They need no async runtime,
 //! so the tests of every adapter can use them. On a runtime with one thread, no other task runs during a call.
@@ -94,6 +93,5 @@ pub use util::namespace::dns::{Dns, DnsAnswer};
 pub use util::namespace::shortage::Shortage;
 pub use util::ports::unused_address;
 pub use util::random::Random;
-pub use util::report::report;
 pub use util::unique::{server_folder, unique};
 pub use util::warnings::Warnings;

@@ -5,7 +5,6 @@ pub(crate) mod namespace;
 pub(crate) mod ports;
 pub(crate) mod quiet;
 pub(crate) mod random;
-pub(crate) mod report;
 pub(crate) mod unique;
 pub(crate) mod warnings;
 mod watchdog;

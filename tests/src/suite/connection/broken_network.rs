@@ -1,8 +1,4 @@
 //! Faults of the network: what a caller sees, how soon, and what is left on the node.
-//!
-//! Each test prints lines for the table in `docs/internals/connections.md`, like those in [`broken_node`].
-//!
-//! [`broken_node`]: crate::suite::server::broken_node
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -11,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use redlock_driver::{Error, Lock, Manager};
 
-use crate::harness::{Cut, HANG_LIMIT, Primary, Relay, report, shared_primaries, unused_address};
+use crate::harness::{Cut, HANG_LIMIT, Primary, Relay, shared_primaries, unused_address};
 use crate::suite::support::{
     Adapter, WITHOUT_WAITING, ask_until_known_down, assert_outvoted, assert_outvoted_within,
     by_deadline, eventually, fault_text, is_silence, key, long_timeouts, ms, server_that_replies,
@@ -48,13 +44,8 @@ async fn through_relay<R: Adapter>() -> (Primary, Relay, Manager<R>) {
     (node, relay, manager)
 }
 
-/// Waits until the key is deleted, and returns how long that took.
-async fn wait_until_deleted<R: Adapter>(node: &Primary, key: &str) -> Duration {
-    timed(eventually::<R>("the key is deleted", HANG_LIMIT, || {
-        node.get(key).is_none()
-    }))
-    .await
-    .1
+async fn wait_until_deleted<R: Adapter>(node: &Primary, key: &str) {
+    eventually::<R>("the key is deleted", HANG_LIMIT, || node.get(key).is_none()).await;
 }
 
 /// Both sides take the connection for alive, but no bytes are delivered.
@@ -68,13 +59,7 @@ pub async fn a_connection_that_is_half_open<R: Adapter>() {
     let seen = released.unwrap_err();
     assert!(matches!(seen, Error::NotReleased(_)), "{seen}");
     assert!(took >= SHORT_TIMEOUT, "{took:?}");
-    let gone = wait_until_deleted::<R>(&node, &key).await;
-    report(
-        "half-open connection, at release",
-        &seen.to_string(),
-        took,
-        &format!("no key after {gone:.1?} more"),
-    );
+    wait_until_deleted::<R>(&node, &key).await;
 
     // The connection that has carried the delete may be replaced until it has replied.
     manager
@@ -87,35 +72,17 @@ pub async fn a_connection_that_is_half_open<R: Adapter>() {
         .unwrap();
     relay.black_hole_existing();
     let (refused, took) = by_deadline::<R, _>(SHORT_TIMEOUT, lock.acquire()).await;
-    let seen = fault_text(refused);
+    fault_text(refused);
     assert!(took >= SHORT_TIMEOUT, "{took:?}");
-    let (again, at_once) = timed(manager.lock(key.clone()).acquire()).await;
+    let again = manager.lock(key.clone()).acquire().await;
     again.unwrap().release().await.unwrap();
     assert_eq!(node.get(&key), None);
-    report(
-        "half-open connection, at acquire",
-        &seen,
-        took,
-        "nothing arrived",
-    );
-    report(
-        "half-open connection, the next acquire",
-        "acquired",
-        at_once,
-        "no key",
-    );
 
     // Requests are delivered, and replies are not.
     relay.cut_replies_after(0, Cut::Silence);
-    let (refused, took) = by_deadline::<R, _>(SHORT_TIMEOUT, lock.acquire()).await;
-    let seen = fault_text(refused);
-    let gone = wait_until_deleted::<R>(&node, &key).await;
-    report(
-        "replies are lost",
-        &seen,
-        took,
-        &format!("no key after {gone:.1?} more"),
-    );
+    let (refused, _) = by_deadline::<R, _>(SHORT_TIMEOUT, lock.acquire()).await;
+    fault_text(refused);
+    wait_until_deleted::<R>(&node, &key).await;
 }
 
 pub async fn a_peer_that_accepts_and_never_answers<R: Adapter>() {
@@ -124,17 +91,10 @@ pub async fn a_peer_that_accepts_and_never_answers<R: Adapter>() {
     relay.black_hole_new(true);
     let manager = single::<R>(relay.url());
     let lock = short_timeout(&manager, key("mute"));
-    let (first, took) = by_deadline::<R, _>(SHORT_TIMEOUT, lock.acquire()).await;
-    let seen = fault_text(first);
-    let (down, at_once) = ask_until_known_down(&lock, SHORT_TIMEOUT).await;
+    let (first, _) = by_deadline::<R, _>(SHORT_TIMEOUT, lock.acquire()).await;
+    fault_text(first);
+    ask_until_known_down(&lock, SHORT_TIMEOUT).await;
     assert_outvoted::<R>(relay.url()).await;
-    report("accepts and never answers", &seen, took, "nothing arrived");
-    report(
-        "accepts and never answers, known",
-        &down,
-        at_once,
-        "nothing was sent",
-    );
 }
 
 pub async fn a_reply_cut_in_the_middle<R: Adapter>() {
@@ -146,15 +106,9 @@ pub async fn a_reply_cut_in_the_middle<R: Adapter>() {
         let seen = fault_text(refused);
         assert!(seen.contains("connection lost"), "{seen}");
         assert!(took < WITHOUT_WAITING, "{took:?}");
-        let gone = wait_until_deleted::<R>(&node, &key).await;
-        let (again, _) = timed(manager.lock(key.clone()).acquire()).await;
+        wait_until_deleted::<R>(&node, &key).await;
+        let again = manager.lock(key.clone()).acquire().await;
         again.unwrap().release().await.unwrap();
-        report(
-            &format!("reset after {bytes} of 5 bytes of a reply"),
-            &seen,
-            took,
-            &format!("no key after {gone:.1?} more"),
-        );
     }
 }
 
@@ -164,7 +118,7 @@ pub async fn a_release_cut_in_mid_flight<R: Adapter>() {
     let key = key("cut-release");
     let lease = manager.lock(key.clone()).acquire().await.unwrap();
     relay.hold_requests(true);
-    let (released, ()) = join(timed(lease.release()), async {
+    let (released, ()) = join(lease.release(), async {
         eventually::<R>("the delete is at the relay", HANG_LIMIT, || {
             relay.is_holding()
         })
@@ -173,20 +127,14 @@ pub async fn a_release_cut_in_mid_flight<R: Adapter>() {
         relay.hold_requests(false);
     })
     .await;
-    let seen = released.0.unwrap_err();
+    let seen = released.unwrap_err();
     assert!(
         matches!(seen, Error::NotReleased(_)),
         "the outcome is unknown: {seen}"
     );
     assert!(seen.to_string().contains("connection lost"), "{seen}");
-    let gone = wait_until_deleted::<R>(&node, &key).await;
+    wait_until_deleted::<R>(&node, &key).await;
     assert_eq!(relay.connections(), 2, "one reconnect");
-    report(
-        "connection lost under a release",
-        &seen.to_string(),
-        released.1,
-        &format!("no key after {gone:.1?} more"),
-    );
 
     // The delete was executed and its reply lost. The second delete finds no key, which must not be reported as a loss.
     loop {
@@ -235,7 +183,6 @@ pub async fn a_peer_that_sends_garbage<R: Adapter>() {
                 is_silence(&seen)
             };
             assert!(number > 0 || is_named, "{what}: {seen}");
-            report(what, &seen, took, "unknown to us");
         }
         // Reading 1 MB takes time.
         assert_outvoted_within::<R>(WITHOUT_WAITING, server.url()).await;
@@ -246,13 +193,7 @@ pub async fn a_peer_that_sends_garbage<R: Adapter>() {
 pub async fn connects_that_are_refused<R: Adapter>() {
     let manager = single::<R>(format!("redis://{}", unused_address()));
     let lock = manager.lock(key("refused"));
-    let (first, took) = timed(lock.acquire()).await;
-    report(
-        "connects refused",
-        &fault_text(first),
-        took,
-        "nothing was sent",
-    );
+    fault_text(lock.acquire().await);
 
     let node = shared_primaries(1).remove(0);
     let relay = Relay::start(node.address());
@@ -280,13 +221,6 @@ pub async fn connects_that_are_refused<R: Adapter>() {
     assert!(longest < WITHOUT_WAITING, "{longest:?}");
     assert!(dials < 50, "{dials} dials for {calls} calls");
     relay.refuse(false);
-    let (again, back) = timed(lock.acquire_within(HANG_LIMIT)).await;
+    let again = lock.acquire_within(HANG_LIMIT).await;
     again.unwrap().release().await.unwrap();
-    report(
-        "a flood of connects refused",
-        &format!("{calls} calls refused with {dials} dials"),
-        longest,
-        "nothing was sent",
-    );
-    report("connects accepted again", "acquired", back, "no key");
 }

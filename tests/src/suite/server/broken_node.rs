@@ -1,6 +1,6 @@
 //! Faults of one server: what a caller sees, how soon, and what is left on the node.
 //!
-//! Each test disturbs the only node of a manager and prints lines for the table in `docs/internals/connections.md`. Most tests
+//! Each test disturbs the only node of a manager. Most tests
 //! also show that the same node does not delay a lease on three nodes.
 
 use std::cell::Cell;
@@ -9,8 +9,7 @@ use std::time::Duration;
 use redlock_driver::{Error, Lock, LossReason, Manager, Renewal};
 
 use crate::harness::{
-    HANG_LIMIT, Random, Relay, Server, Stopwatch, may_own_servers, own_servers, report,
-    shared_primaries,
+    HANG_LIMIT, Random, Relay, Server, Stopwatch, may_own_servers, own_servers, shared_primaries,
 };
 use crate::suite::support::{
     Adapter, LONG, WITHOUT_WAITING, ask_until_known_down, assert_outvoted, by_deadline, eventually,
@@ -58,20 +57,12 @@ pub async fn a_node_that_is_frozen<R: Adapter>() {
     let seen = fault_text(first);
     assert_eq!(seen, "no answer in 200 ms");
     assert!(took >= SHORT_TIMEOUT, "{took:?}");
-    let (down, at_once) = ask_until_known_down(&short_timeout(&lock), SHORT_TIMEOUT).await;
+    ask_until_known_down(&short_timeout(&lock), SHORT_TIMEOUT).await;
     assert_outvoted::<R>(node.url()).await;
     node.thaw();
-    let (again, back) = timed(lock.acquire_within(HANG_LIMIT)).await;
+    let again = lock.acquire_within(HANG_LIMIT).await;
     again.unwrap().release().await.unwrap();
     wait_until_empty::<R>(&node).await;
-    report("node frozen", &seen, took, "no key after it thaws");
-    report(
-        "node frozen, known to be down",
-        &down,
-        at_once,
-        "nothing was sent",
-    );
-    report("node thawed", "acquired again", back, "no key");
 }
 
 pub async fn a_node_that_is_killed<R: Adapter>() {
@@ -89,22 +80,9 @@ pub async fn a_node_that_is_killed<R: Adapter>() {
     assert!(at_once < WITHOUT_WAITING, "{at_once:?}");
     assert_outvoted::<R>(node.url()).await;
     node.restart();
-    let (again, back) = timed(manager.lock("killed").acquire_within(HANG_LIMIT)).await;
+    let again = manager.lock("killed").acquire_within(HANG_LIMIT).await;
     again.unwrap().release().await.unwrap();
     wait_until_empty::<R>(&node).await;
-    report(
-        "node killed, at release",
-        &seen.to_string(),
-        took,
-        "the key, if the node keeps it, for its ttl at the most",
-    );
-    report(
-        "node killed, at acquire",
-        &down,
-        at_once,
-        "nothing was sent",
-    );
-    report("node started again", "acquired again", back, "no key");
 }
 
 pub async fn a_node_that_restarts_empty<R: Adapter>() {
@@ -124,12 +102,6 @@ pub async fn a_node_that_restarts_empty<R: Adapter>() {
     assert!(took < WITHOUT_WAITING, "{took:?}");
     assert_eq!(node.keys(), Vec::<String>::new());
     assert_outvoted::<R>(node.url()).await;
-    report(
-        "node restarted empty",
-        &reason.to_string(),
-        took,
-        "no key; others can acquire it at once",
-    );
     assert!(matches!(lease.release().await, Err(Error::LockLost(_))));
     wait_until_empty::<R>(&node).await;
 }
@@ -150,9 +122,9 @@ pub async fn a_node_that_restarts_with_its_data<R: Adapter>() {
     node.kill();
     node.restart();
     let renewed = manager.stats().renewed;
-    let ((), took) = timed(eventually::<R>("the lease is renewed", HANG_LIMIT, || {
+    eventually::<R>("the lease is renewed", HANG_LIMIT, || {
         manager.stats().renewed > renewed
-    }))
+    })
     .await;
     assert!(lease.is_valid());
     assert_eq!(node.get("kept"), Some(token));
@@ -160,12 +132,6 @@ pub async fn a_node_that_restarts_with_its_data<R: Adapter>() {
     lease.release().await.unwrap();
     wait_until_empty::<R>(&node).await;
     assert_eq!(manager.stats().lost, 0);
-    report(
-        "node restarted with its data",
-        "nothing; renewed again",
-        took,
-        "no key",
-    );
 }
 
 pub async fn a_node_that_is_slow<R: Adapter>() {
@@ -191,26 +157,19 @@ pub async fn a_node_that_is_slow<R: Adapter>() {
     );
     lease.release().await.unwrap();
     assert_eq!(nodes[0].get(&key), None);
-    report("answers 80 ms late", "acquired", took, "no key");
 
     delay(ms(150));
     let (refused, took) = by_deadline::<R, _>(SHORT_TIMEOUT, short_timeout(&lock).acquire()).await;
-    let seen = fault_text(refused);
+    fault_text(refused);
     assert!(took >= SHORT_TIMEOUT, "{took:?}");
     let arrived = || nodes[0].get(&fence).as_deref() == Some("3");
     eventually::<R>("the late command arrives", HANG_LIMIT, arrived).await;
-    let ((), gone) = timed(eventually::<R>("its key is deleted", HANG_LIMIT, || {
+    eventually::<R>("its key is deleted", HANG_LIMIT, || {
         nodes[0].get(&key).is_none()
-    }))
+    })
     .await;
     assert_outvoted::<R>(relay.url()).await;
     nodes[0].del(&fence);
-    report(
-        "answers 300 ms late",
-        &seen,
-        took,
-        &format!("no key after {gone:.1?} more"),
-    );
 }
 
 pub async fn a_node_that_pauses_its_clients<R: Adapter>() {
@@ -219,16 +178,14 @@ pub async fn a_node_that_pauses_its_clients<R: Adapter>() {
     let lock = manager.lock("paused");
     node.pause_all(ms(2_000));
     let (refused, took) = by_deadline::<R, _>(SHORT_TIMEOUT, short_timeout(&lock).acquire()).await;
-    let seen = fault_text(refused);
+    fault_text(refused);
     assert!(took >= SHORT_TIMEOUT, "{took:?}");
     assert_outvoted::<R>(node.url()).await;
     // This waits for the end of the pause.
     wait_until_empty::<R>(&node).await;
-    let (again, back) = timed(lock.acquire_within(HANG_LIMIT)).await;
+    let again = lock.acquire_within(HANG_LIMIT).await;
     again.unwrap().release().await.unwrap();
     wait_until_empty::<R>(&node).await;
-    report("CLIENT PAUSE", &seen, took, "no key after the pause");
-    report("CLIENT PAUSE is over", "acquired again", back, "no key");
 }
 
 pub async fn a_node_that_forgets_its_scripts<R: Adapter>() {
@@ -244,8 +201,7 @@ pub async fn a_node_that_forgets_its_scripts<R: Adapter>() {
             .unwrap();
     };
     flush();
-    let (lease, took) = timed(lock.acquire()).await;
-    let lease = lease.unwrap();
+    let lease = lock.acquire().await.unwrap();
     assert_eq!(
         lease.fencing_token().unwrap().get(),
         2,
@@ -257,12 +213,6 @@ pub async fn a_node_that_forgets_its_scripts<R: Adapter>() {
     flush();
     lease.release().await.unwrap();
     assert_eq!(node.keys(), ["scripts-fence"]);
-    report(
-        "script cache flushed",
-        "nothing: the script follows in full",
-        took,
-        "no key",
-    );
 }
 
 /// Kills the connection at 60 random moments of a lease.
@@ -271,7 +221,6 @@ pub async fn a_node_that_kills_its_clients<R: Adapter>() {
     let manager = single::<R>(node.url()).await;
     let mut killer = node.connection();
     let mut random = Random::new(14);
-    let (mut unharmed, mut failed, mut longest) = (0, 0, Duration::ZERO);
     for number in 0..60 {
         let lock = manager.lock(format!("killed-{number}"));
         let killed = Cell::new(false);
@@ -293,26 +242,14 @@ pub async fn a_node_that_kills_its_clients<R: Adapter>() {
         };
         let ((ended, took), ()) = futures_util::future::join(timed(cycles), kill).await;
         match ended {
-            Ok(()) => unharmed += 1,
-            Err(Error::NotAcquired(_) | Error::NotExtended(_) | Error::NotReleased(_)) => {
-                failed += 1;
+            Ok(()) | Err(Error::NotAcquired(_) | Error::NotExtended(_) | Error::NotReleased(_)) => {
             }
             Err(other) => panic!("{other}"),
         }
-        let ((), gone) = timed(eventually::<R>("its key is deleted", HANG_LIMIT, || {
-            node.keys().is_empty()
-        }))
-        .await;
+        eventually::<R>("its key is deleted", HANG_LIMIT, || node.keys().is_empty()).await;
         assert!(took < WITHOUT_WAITING, "{took:?}");
-        longest = longest.max(took).max(gone);
     }
     assert_outvoted::<R>(node.url()).await;
-    report(
-        "CLIENT KILL",
-        &format!("nothing in {unharmed} of 60 times, `connection lost` in {failed}"),
-        longest,
-        "no key, by the same time at the latest",
-    );
 }
 
 pub async fn a_node_without_room_for_clients<R: Adapter>() {
@@ -330,15 +267,13 @@ pub async fn a_node_without_room_for_clients<R: Adapter>() {
         Manager::single(node.url(), long_timeouts().build().unwrap()).unwrap();
     let lock = manager.lock("maxclients").auto_renew(Renewal::ThirdOfTtl);
     let (refused, took) = timed(lock.acquire()).await;
-    let seen = fault_text(refused);
+    fault_text(refused);
     assert!(took < WITHOUT_WAITING, "{took:?}");
     assert_outvoted::<R>(node.url()).await;
     room_for("1000");
-    let (again, back) = timed(lock.acquire_within(HANG_LIMIT)).await;
+    let again = lock.acquire_within(HANG_LIMIT).await;
     again.unwrap().release().await.unwrap();
     wait_until_empty::<R>(&node).await;
-    report("maxclients reached", &seen, took, "nothing was sent");
-    report("maxclients raised", "acquired again", back, "no key");
 }
 
 /// Prints the ratio of the medians. The limit is generous, so that it holds on a busy machine.
