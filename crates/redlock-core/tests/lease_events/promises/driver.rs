@@ -11,7 +11,7 @@ pub(crate) struct DriverInputs {
     keeps_attempts_open: bool,
     /// The number of the first attempt of the current acquire that has stayed open.
     first_open_attempt: Option<u32>,
-    has_topped_up: bool,
+    may_top_up: bool,
     admission: Admission,
     began_with_pause: bool,
     skip_until: Instant,
@@ -66,9 +66,7 @@ impl DriverInputs {
 
     /// Uses up the one renewal that a lease may have although renewal is off, if it is left.
     pub(super) const fn take_top_up(&mut self) -> bool {
-        let is_left = self.keeps_attempts_open && !self.has_topped_up;
-        self.has_topped_up = true;
-        is_left
+        std::mem::replace(&mut self.may_top_up, false)
     }
 
     pub(super) fn is_admitting(&self) -> bool {
@@ -94,6 +92,14 @@ impl Promises {
             _ => self.driver.has_skipped = true,
         }
         self.driver.admission = Admission::Granted;
+    }
+
+    /// Allows one top-up if the attempt that has just won was late, or may repeat a late one.
+    pub(super) fn allow_top_up_if_late(&mut self) {
+        let timeout = self.settings.spec.config().operation_timeout();
+        let is_late = self.now.saturating_since(self.attempt.started) >= timeout;
+        let may_be_overdue = is_late || self.repeated_in_a_row > 0;
+        self.driver.may_top_up = self.driver.keeps_attempts_open && may_be_overdue;
     }
 
     /// Checks for how long an attempt waits beyond its timeout, and notes that it may use up others.

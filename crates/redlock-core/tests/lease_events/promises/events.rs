@@ -31,6 +31,7 @@ impl Promises {
                     self.now
                 );
                 self.acquired_at = self.now;
+                self.allow_top_up_if_late();
                 self.extension = Broadcast::default();
                 self.earlier_extensions.clear();
                 self.begin_span();
