@@ -1,6 +1,7 @@
 //! Fixed cases in which a sentinel cannot be asked, so that replicas must confirm the replies of the primary.
 
-use redlock_driver::{Manager, Renewal};
+use redlock_core::Problem;
+use redlock_driver::{Error, Lease, Manager, Outcome, Renewal};
 
 use super::fixed::{LEADER, connected, play, play_at};
 use crate::choices::{Millis, duration};
@@ -21,7 +22,7 @@ fn new_process_gets_no_lease_from_the_old_primary_at_any_distance_of_the_leader(
             play_at(access, [1, 1, 1, distance, 1], async move |world| {
                 promote_unnoticed(&world);
                 let lease = manager(&world, 0).lock("a").try_acquire().await;
-                assert!(lease.is_err(), "{access:?} at {distance} ms");
+                assert_lacks_evidence(lease);
             });
         }
     }
@@ -69,7 +70,7 @@ fn holder_loses_its_lease_in_a_zone_that_is_cut_off_with_one_sentinel() {
             }
             pause(21_000).await;
             assert!(!lease.is_valid());
-            assert!(lock.try_acquire().await.is_err());
+            assert_lacks_evidence(lock.try_acquire().await);
         });
     }
 }
@@ -87,7 +88,7 @@ fn sentinel_with_two_names_is_no_majority() {
         world.state().replicas.unreachable_at[0] = [Some(0); 2];
         promote_unnoticed(&world);
         pause(10_000).await;
-        assert!(manager.lock("a").try_acquire().await.is_err());
+        assert_lacks_evidence(manager.lock("a").try_acquire().await);
         assert!(manager.health().nodes()[0].missing_sentinels().is_some());
     });
 }
@@ -102,7 +103,7 @@ fn replica_that_is_left_out_does_not_confirm_for_another() {
         pause(10_000).await;
         cycle(&manager).await;
         promote_unnoticed(&world);
-        assert!(manager.lock("a").try_acquire().await.is_err());
+        assert_lacks_evidence(manager.lock("a").try_acquire().await);
     });
 }
 
@@ -275,4 +276,21 @@ async fn cycle(manager: &Manager<Simulated>) {
         .release()
         .await
         .unwrap();
+}
+
+/// Checks that an acquire has failed because of a failover that is reported, or not ruled out.
+#[track_caller]
+fn assert_lacks_evidence(result: Result<Lease<Simulated>, Error>) {
+    let Err(Error::NotAcquired(failure)) = result else {
+        panic!("{result:?}")
+    };
+    let Outcome::Fault(fault) = &failure.quorum.nodes[0].outcome else {
+        panic!("{failure}")
+    };
+
+    let problem = fault.cause().problem();
+    assert!(
+        matches!(problem, Problem::Unconfirmed | Problem::Failover),
+        "{problem:?}: {failure}"
+    );
 }
