@@ -48,7 +48,8 @@ pub(crate) struct NodeArgs {
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     pub(crate) tls_key: Option<PathBuf>,
     /// How long to wait for a node's reply [default: 1s; for check 10s; for run, acquire and bench
-    /// a fifth of the TTL, but at most 500ms, or 2s on etcd]
+    /// a fifth of the TTL, but at most 500ms, or 2s on etcd; run and acquire allow a slow server up
+    /// to 5s]
     #[arg(long, value_name = "DURATION", value_parser = timeout)]
     pub(crate) timeout: Option<Duration>,
 }

@@ -3,7 +3,6 @@
 //! A *ticket* is a text with the token of the lease, with which a later process can check or
 //! release it.
 
-use std::future::ready;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -51,14 +50,8 @@ pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
     };
 
     let work = async |signals: &mut Signals| print_ticket(args, acquisition, signals).await;
-    let nothing_after_close = ready(());
     let mut interrupt = None;
-    let result = block_on(wait::close_after(
-        &manager,
-        work,
-        nothing_after_close,
-        &mut interrupt,
-    ));
+    let result = block_on(wait::close_after(work, manager.close(), &mut interrupt));
 
     reporter.flush();
     // After Ctrl-C, die of its signal, so that a calling script stops too.
@@ -71,34 +64,40 @@ pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
 /// Acquires the lease, hands it over to a ticket, and prints that.
 async fn print_ticket(
     args: &AcquireArgs,
-    mut acquisition: Acquisition<'_>,
+    acquisition: Acquisition<'_>,
     signals: &mut Signals,
 ) -> Result<Code, Failure> {
+    let mut store = acquisition.store.clone();
     let started = Instant::now();
-
-    let ticket = loop {
-        let lease = match acquisition.clone().run(signals).await? {
-            ControlFlow::Continue(lease) => lease,
-            ControlFlow::Break(code) => return Ok(code),
-        };
-
-        let ticket = tokio::select! {
-            biased;
-            // A signal goes first: a cancelled pipeline does not keep the ticket, and so could
-            // never release the lease. Dropping `hand_over` releases it.
-            signal = wait::next_termination(signals) => return Ok(Code::from_signal(signal.number)),
-            ticket = lease.hand_over(args.ttl) => ticket,
-        };
-
-        // The server may have become slow during the wait. A failed hand-over releases its lease,
-        // and the next acquisition finds out that it needs a longer timeout.
-        acquisition.wait = rest_of(args.lease.wait, started);
-        let is_late = matches!(&ticket, Err(Error::NotExtended(it)) if slow_nodes::is_late(it));
-        let may_wait_longer = acquisition.wait.is_some() && !acquisition.has_timeout;
-        if !is_late || !may_wait_longer {
-            break ticket;
-        }
+    let lease = match acquisition.clone().run(signals).await? {
+        ControlFlow::Continue(lease) => lease,
+        ControlFlow::Break(code) => return Ok(code),
     };
+    let longer_timeout = slow_nodes::timeout_after(&lease, acquisition.manager.config());
+
+    let ticket = tokio::select! {
+        biased;
+        // A signal goes first: a cancelled pipeline does not keep the ticket, and so could never
+        // release the lease. Dropping `hand_over` releases it.
+        signal = wait::next_termination(signals) => return Ok(Code::from_signal(signal.number)),
+        ticket = lease.hand_over(args.ttl) => ticket,
+    };
+
+    // A failed hand-over releases its lease. If the server is only slow, the wait goes on.
+    if let Err(Error::NotExtended(_)) = ticket
+        && !acquisition.has_timeout
+        && let Some(timeout) = longer_timeout
+        && let Some(wait) = rest_of(acquisition.wait, started)
+    {
+        let again = Acquisition {
+            wanted: &acquisition.wanted.with_timeout(timeout),
+            has_timeout: true,
+            wait: Some(wait),
+            ..acquisition
+        };
+        return Box::pin(print_ticket(args, again, signals)).await;
+    }
+
     let ticket = ticket.map_err(|error| match error {
         Error::Config(error) => error.into(),
         error => Failure::new(
@@ -113,7 +112,7 @@ async fn print_ticket(
 
     // Without its ticket, the lease would block the resource for the whole ttl.
     let mut once = Retry::new(WaitLimit::Once, Duration::ZERO);
-    release::with_ticket(&mut acquisition.store, &mut once, &args.resource, &ticket).await?;
+    release::with_ticket(&mut store, &mut once, &args.resource, &ticket).await?;
     Err(Failure::new(
         Code::INTERNAL,
         "the ticket cannot be written to standard output, so the lease is released",

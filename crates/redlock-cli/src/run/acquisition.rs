@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::not_acquired;
 use super::process::signals::Signals;
-use super::slow_nodes::{self, MAX_RETRY_TIME};
+use super::slow_nodes::MAX_RETRY_TIME;
 use super::wait::{self, WaitResult};
 use super::wanted::Wanted;
 use crate::args::WaitLimit;
@@ -48,20 +48,24 @@ struct WaitReport {
     interval: Duration,
 }
 
-impl<'a> Acquisition<'a> {
+impl Acquisition<'_> {
     /// Returns the lease, or prints why there is none and returns the exit code.
     pub(super) async fn run(
         mut self,
         signals: &mut Signals,
     ) -> Result<ControlFlow<Code, Lease>, Failure> {
         let Self {
-            wanted, reporter, ..
+            wanted,
+            wait,
+            reporter,
+            ..
         } = self;
         let started = Instant::now();
+        let limit = wait.unwrap_or(WaitLimit::Once);
+        let retry_time = self.retry_time();
 
-        let acquire = self.acquire();
         let progress = self.report_progress(started);
-        let result = wait::wait_for_lease(acquire, signals, progress).await;
+        let result = wait::wait_for_lease(wanted, limit, retry_time, signals, progress).await;
         reporter.clear_progress();
 
         Ok(match result {
@@ -80,30 +84,6 @@ impl<'a> Acquisition<'a> {
                 ControlFlow::Break(Code::from_signal(signal.number))
             }
         })
-    }
-
-    /// Makes the attempts that the options ask for.
-    fn acquire(&self) -> impl Future<Output = Result<Lease, Error>> + use<'a> {
-        let Self { wanted, wait, .. } = *self;
-        let retry_time = self.retry_time();
-        // On etcd, no lease comes from a late reply.
-        let keeps_timeout = self.has_timeout || self.store.is_etcd();
-
-        async move {
-            let limit = match wait {
-                None | Some(WaitLimit::Once) => {
-                    return slow_nodes::acquire(wanted, retry_time).await;
-                }
-                Some(WaitLimit::For(limit)) => limit,
-                Some(WaitLimit::Forever) => Duration::MAX,
-            };
-
-            if keeps_timeout {
-                wanted.acquire_within(limit, None).await
-            } else {
-                slow_nodes::acquire_within(wanted, limit).await
-            }
-        }
     }
 
     /// Returns for how long a single attempt is repeated while the nodes are slow.

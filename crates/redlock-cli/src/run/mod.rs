@@ -93,6 +93,10 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
             ControlFlow::Break(code) => return Ok(code),
         };
 
+        if args.lease.wait.is_some() && args.nodes.timeout.is_none() {
+            unconfirmed.set_timeout(slow_nodes::timeout_after(&lease, manager.config()));
+        }
+
         let result = session.run(lease, terminal, signals).await;
         if signals.is_told_to_stop() {
             return result;
@@ -106,16 +110,9 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
         result
     };
 
-    // Do the work, and close the manager. That repeats an unconfirmed release, so only afterwards
-    // does `check_release` read whether it has succeeded.
     let mut interrupt = None;
-    let check_release = unconfirmed.check(store.clone(), manager.config());
-    let result = block_on(wait::close_after(
-        &manager,
-        work,
-        check_release,
-        &mut interrupt,
-    ));
+    let close = unconfirmed.close(store.clone(), &manager);
+    let result = block_on(wait::close_after(work, close, &mut interrupt));
 
     unconfirmed.report(&reporter);
     let code = result.unwrap_or_else(|failure| {

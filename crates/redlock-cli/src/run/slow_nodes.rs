@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use redlock_core::Problem;
-use redlock_tokio::{CauseKind, Config, Error, Lease, NotAcquired, Outcome, QuorumError};
+use redlock_tokio::{CauseKind, Config, Error, Lease, NotAcquired, Outcome};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::wanted::Wanted;
@@ -38,7 +38,8 @@ pub(super) async fn acquire(wanted: &Wanted, limit: Duration) -> Result<Lease, E
         sleep(config.retry_delay()).await;
 
         let time_left = limit.saturating_sub(started.elapsed());
-        let timeout = longer_timeout(config, failure, time_left);
+        let is_slow = has_failed_only_by(failure, has_timed_out);
+        let timeout = is_slow.then(|| longer_timeout(config, time_left));
 
         // During a failover one attempt can outlast `limit`, because the library repeats its call.
         // It must not succeed after `--at-least` is over: another machine may have run the job and
@@ -55,46 +56,37 @@ pub(super) async fn acquire(wanted: &Wanted, limit: Duration) -> Result<Lease, E
     result
 }
 
-/// Waits for the lease for up to `limit`, with a longer timeout if a first attempt times out.
+/// Returns the timeout for the steps after an acquire, if a late reply has just granted `lease`.
 ///
-/// The library's wait would get the lease from a slow Redis too, by a late reply. But that lease
-/// would keep the short timeout, within which it can be neither handed over nor released.
-pub(super) async fn acquire_within(wanted: &Wanted, limit: Duration) -> Result<Lease, Error> {
-    let started = Instant::now();
-    let config = wanted.config()?;
+/// With `--wait`, the library waits for such a reply. But its lease keeps the short timeout, within
+/// which that server confirms neither a hand-over nor a release.
+pub(super) fn timeout_after(lease: &Lease, config: &Config) -> Option<Duration> {
+    let ttl = config.ttl();
+    let validity = ttl.as_duration().saturating_sub(config.drift().drift(ttl));
+    let validity = validity.min(config.max_hold().unwrap_or(Duration::MAX));
 
-    let has_time_for_longer_attempt = limit >= 4 * config.operation_timeout();
-    if !has_time_for_longer_attempt {
-        return wanted.acquire_within(limit, None).await;
-    }
-
-    let failure = match wanted.try_acquire().await {
-        Err(Error::NotAcquired(failure)) => failure,
-        result => return result,
-    };
-
-    let time_left = limit.saturating_sub(started.elapsed());
-    let timeout = longer_timeout(config, &failure, time_left.min(MAX_RETRY_TIME));
-    wanted.acquire_within(time_left, timeout).await
+    // The validity counts from when the command was sent.
+    let was_late = validity.saturating_sub(lease.valid_for()) >= config.operation_timeout();
+    was_late.then(|| longer_timeout(config, MAX_RETRY_TIME))
 }
 
-/// Returns the timeout for the next attempt and its lease, if this one has timed out.
+/// Returns the timeout for an attempt and its lease, after one that has timed out.
 ///
 /// A new process knows nothing of a backlog. If hundreds gave up each attempt just as early, none
 /// would succeed, and their attempts would keep the server late.
-fn longer_timeout(config: &Config, failure: &NotAcquired, time_left: Duration) -> Option<Duration> {
-    if !has_failed_only_by(failure, has_timed_out) {
-        return None;
-    }
+fn longer_timeout(config: &Config, time_left: Duration) -> Duration {
+    let timeout = config.operation_timeout();
 
-    // The connection may be dead, so half of the time stays for further attempts.
-    let longest = (config.ttl().as_duration() / 5).min(time_left / 2);
-    Some(longest.max(config.operation_timeout()))
-}
+    // The connection may be dead, so half of the time stays for further attempts. A short
+    // `--at-least` leaves too little for two.
+    let has_time_for_two = time_left >= timeout.saturating_mul(8);
+    let share = if has_time_for_two {
+        time_left / 2
+    } else {
+        time_left
+    };
 
-/// Returns whether a node has not replied in time.
-pub(super) fn is_late(replies: &QuorumError) -> bool {
-    replies.nodes.iter().any(|it| has_timed_out(&it.outcome))
+    share.min(config.ttl().as_duration() / 5).max(timeout)
 }
 
 fn has_timed_out(outcome: &Outcome) -> bool {

@@ -20,6 +20,8 @@ use crate::store::{Key, Status, Store};
 pub(super) struct UnconfirmedRelease {
     release: OnceCell<Release>,
     has_succeeded: Cell<bool>,
+    /// Replaces the operation timeout, if the server has been too slow for that.
+    timeout: Cell<Option<Duration>>,
 }
 
 pub(super) struct Release {
@@ -49,6 +51,10 @@ impl UnconfirmedRelease {
         debug_assert!(result.is_ok(), "a run has one lease");
     }
 
+    pub(super) fn set_timeout(&self, timeout: Option<Duration>) {
+        self.timeout.set(timeout);
+    }
+
     /// Waits while the manager repeats a release that is to keep the resource locked for
     /// `--at-least`. Without it the keys expire with their ttl, and another machine runs the job
     /// again.
@@ -69,6 +75,7 @@ impl UnconfirmedRelease {
             "{}: --at-least is not confirmed yet; retrying for up to {limit:.1?}",
             names::join(&release.resources)
         ));
+        store.timeout = self.timeout.get().unwrap_or(store.timeout);
         let result = timeout(limit, release.wait_until_kept(&mut store, manager)).await;
 
         // `Ok(true)` means that a majority keeps the keys. With `--replicas` that is no success
@@ -78,9 +85,18 @@ impl UnconfirmedRelease {
         }
     }
 
-    /// Reads the keys, to find out whether the release has succeeded. Call it when the manager is
-    /// closed.
-    pub(super) async fn check(&self, mut store: Store, config: &Config) {
+    /// Closes the manager, which repeats an unconfirmed release, and then checks its success.
+    pub(super) async fn close(&self, mut store: Store, manager: &Manager) {
+        if self.release.get().is_some() {
+            store.timeout = self.timeout.get().unwrap_or(store.timeout);
+        }
+
+        manager.close_within(store.timeout).await;
+        self.check(store, manager.config()).await;
+    }
+
+    /// Reads the keys, to find out whether the release has succeeded.
+    async fn check(&self, mut store: Store, config: &Config) {
         let Some(release) = self.release.get() else {
             return;
         };
@@ -129,7 +145,11 @@ impl Release {
         for resource in &self.resources {
             loop {
                 // A read through the manager also makes it connect again soon.
-                let status = store.status_through(manager, resource).await;
+                let mut status = store.status_through(manager, resource).await;
+                if store.timeout > manager.config().operation_timeout() {
+                    status = store.status(resource).await;
+                }
+
                 if self.count(&status, KeyState::Kept) >= store.majority() {
                     break;
                 }

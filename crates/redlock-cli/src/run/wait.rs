@@ -1,11 +1,15 @@
 //! Waits for the lease and for its clean-up, unless a signal comes first.
 
-use futures_util::FutureExt as _;
-use redlock_tokio::{Error, Lease, Manager};
+use std::time::Duration;
+
+use redlock_tokio::{Error, Lease};
 use tokio::time::Instant;
 
 use super::process::interrupt::Interrupt;
 use super::process::signals::{REPEAT_WINDOW, Signal, Signals};
+use super::slow_nodes;
+use super::wanted::Wanted;
+use crate::args::WaitLimit;
 use crate::exit::{Code, Failure};
 
 /// How waiting for the lease ended.
@@ -16,12 +20,25 @@ pub(super) enum WaitResult {
     Interrupted(Signal),
 }
 
-/// Awaits `acquire` until a signal ends the program. Runs `progress` at the same time.
+/// Acquires the lease within `limit`. Runs `progress` at the same time.
+///
+/// With `WaitLimit::Once`, it does not wait for a resource that is taken, but tries again for
+/// `retry_time` while the nodes are slow.
 pub(super) async fn wait_for_lease(
-    acquire: impl Future<Output = Result<Lease, Error>>,
+    lock: &Wanted,
+    limit: WaitLimit,
+    retry_time: Duration,
     signals: &mut Signals,
     progress: impl Future<Output = ()>,
 ) -> WaitResult {
+    let acquire = async {
+        match limit {
+            WaitLimit::Once => slow_nodes::acquire(lock, retry_time).await,
+            WaitLimit::For(duration) => lock.acquire_within(duration).await,
+            WaitLimit::Forever => lock.acquire_within(Duration::MAX).await,
+        }
+    };
+
     tokio::select! {
         biased;
         signal = next_termination(signals) => WaitResult::Interrupted(signal),
@@ -54,12 +71,11 @@ async fn next_late_termination(signals: &mut Signals) {
     }
 }
 
-/// Listens for signals, does the work, closes the manager, and then awaits `after_close`. Sets
-/// `interrupt` if Ctrl-C or Ctrl-\ was typed meanwhile.
+/// Listens for signals, does the work, and then awaits `close`, which closes the manager.
+/// Sets `interrupt` if Ctrl-C or Ctrl-\ was typed meanwhile.
 pub(super) async fn close_after(
-    manager: &Manager,
     work: impl AsyncFnOnce(&mut Signals) -> Result<Code, Failure>,
-    after_close: impl Future<Output = ()>,
+    close: impl Future<Output = ()>,
     interrupt: &mut Option<Interrupt>,
 ) -> Result<Code, Failure> {
     let mut signals =
@@ -69,7 +85,7 @@ pub(super) async fn close_after(
     // `close` waits for replies to deletes. A further signal ends that wait, and the remaining keys
     // expire.
     tokio::select! {
-        () = manager.close().then(|()| after_close) => {}
+        () = close => {}
         () = next_late_termination(&mut signals) => {}
     }
 

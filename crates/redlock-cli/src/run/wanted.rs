@@ -94,7 +94,10 @@ impl Wanted {
     ///
     /// `timeout` replaces the operation timeout, also for the lease.
     pub(super) async fn acquire_once(&self, timeout: Option<Duration>) -> Result<Lease, Error> {
-        let once = |config| set(config, ConfigBuilder::operation_timeout, timeout).attempts(1);
+        let once = |config: ConfigBuilder| match timeout {
+            Some(timeout) => config.attempts(1).operation_timeout(timeout),
+            None => config.attempts(1),
+        };
 
         match self {
             Self::All(lock) => lock.clone().configure(once).acquire().await,
@@ -102,24 +105,20 @@ impl Wanted {
         }
     }
 
-    pub(super) async fn try_acquire(&self) -> Result<Lease, Error> {
+    /// Returns the same locks with another operation timeout.
+    pub(super) fn with_timeout(&self, timeout: Duration) -> Self {
+        let change = |config: ConfigBuilder| config.operation_timeout(timeout);
+
         match self {
-            Self::All(lock) => lock.try_acquire().await,
-            Self::Any(lock) => lock.try_acquire().await,
+            Self::All(lock) => Self::All(lock.clone().configure(change).into()),
+            Self::Any(lock) => Self::Any(lock.clone().configure(change)),
         }
     }
 
-    /// Waits for the lease. `timeout` replaces the operation timeout, also for the lease.
-    pub(super) async fn acquire_within(
-        &self,
-        limit: Duration,
-        timeout: Option<Duration>,
-    ) -> Result<Lease, Error> {
-        let change = |config| set(config, ConfigBuilder::operation_timeout, timeout);
-
+    pub(super) async fn acquire_within(&self, limit: Duration) -> Result<Lease, Error> {
         match self {
-            Self::All(lock) => lock.clone().configure(change).acquire_within(limit).await,
-            Self::Any(lock) => lock.clone().configure(change).acquire_within(limit).await,
+            Self::All(lock) => lock.acquire_within(limit).await,
+            Self::Any(lock) => lock.acquire_within(limit).await,
         }
     }
 }

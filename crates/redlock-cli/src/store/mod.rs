@@ -62,7 +62,8 @@ impl Store {
     /// for the lease needs no further one. `manager` must have the same nodes in the same order.
     /// For etcd, this is [`status`](Self::status).
     pub(crate) async fn status_through(&mut self, manager: &Manager, resource: &str) -> Status {
-        if self.is_etcd() {
+        let has_etcd = self.nodes.iter().any(|node| node.redis().is_err());
+        if has_etcd {
             return self.status(resource).await;
         }
 
@@ -124,10 +125,6 @@ impl Store {
             Code::UNREACHABLE,
             format!("{outcome}: {}", parts.join("; ")),
         )
-    }
-
-    pub(crate) fn is_etcd(&self) -> bool {
-        self.nodes.iter().any(|node| node.redis().is_err())
     }
 }
 

@@ -31,8 +31,10 @@ fn job_runs_although_each_reply_is_later_than_the_default_timeout() {
     let relay = Relay::start(server.address());
     relay.delay_replies(ms(800));
 
-    let mut job = program(&[relay.url()], "run --resource r -- echo ran");
-    assert_eq!(Running::start(&mut job).finish().succeeded(), "ran\n");
+    for options in ["--resource r", "--resource short --at-least 2200ms"] {
+        let mut job = program(&[relay.url()], &format!("run {options} -- echo ran"));
+        assert_eq!(Running::start(&mut job).finish().succeeded(), "ran\n");
+    }
 }
 
 #[test]
