@@ -179,6 +179,10 @@ impl WindowSize {
         match self.lateness {
             // The window has grown too far since the last late replies.
             Lateness::None if !matches!(self.state, SizeState::Open) => self.shrink(),
+            // It has waited in the same stall as the first late attempt. The window has shrunk for
+            // that, and must keep the size that has worked before.
+            Lateness::Since { replied_at, .. }
+                if attempts > FEW_ATTEMPTS && now.saturating_since(replied_at) < sample.took => {}
             Lateness::Since { .. } if attempts > FEW_ATTEMPTS / 2 => self.slow_down(DRAINING_SIZE),
             Lateness::Lasting => self.slow_down(MIN_SIZE),
             Lateness::None | Lateness::Since { .. } => {}
@@ -390,6 +394,27 @@ mod tests {
     fn small_window_grows_by_one_in_each_round_unless_it_is_near_the_target() {
         assert_eq!(size_after_replies_in(125), 8);
         assert_eq!(size_after_replies_in(240), 2);
+    }
+
+    #[test]
+    fn timeout_just_after_the_first_late_reply_of_a_stall_keeps_the_proven_size() {
+        let at = |millis| Instant::from_epoch(Duration::from_millis(millis));
+        let mut size = WindowSize::new();
+        size.on_reply(at(0), sample(150, 300), 150);
+
+        size.on_timeout(at(500), sample(150, 500), 250);
+        size.on_late_reply(
+            at(600),
+            LateAttempt {
+                sent_at: at(0),
+                timed_out_at: at(500),
+                is_wasted: true,
+            },
+        );
+        size.on_timeout(at(601), sample(200, 500), 200);
+        size.on_reply(at(602), sample(200, 498), 199);
+
+        assert_eq!(size.get(), 150);
     }
 
     #[test]
