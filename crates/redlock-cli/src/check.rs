@@ -123,12 +123,14 @@ impl Review {
         }
 
         match self.guard(finding) {
-            Some(Guard::On) => "the restart guard prevents a second holder if all clients set it. \
+            Some(Guard::On) => "the restart guard prevents a second holder if all clients set it \
+                above the longest ttl of any. \
                 A restart can still end held leases and --at-least early, and lose fencing \
                 counters and queue items"
                 .to_owned(),
             Some(Guard::Off) => format!(
-                "give all clients and this check --restart-guard {}s. Changing the server's \
+                "give all clients and this check --restart-guard {}s, or more if any has a longer \
+                 ttl. They need the permission for INFO. Changing the server's \
                  persistence instead can erase its keys or slow down other programs: see \
                  docs/operations.md",
                 self.advised_guard().as_secs()

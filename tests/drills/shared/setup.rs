@@ -72,6 +72,7 @@ fn steps_for_the_aof_keep_all_keys() {
         wait_until("the file is written", HANG_LIMIT, || {
             let info: String = run(server, info);
             let done = [
+                "aof_enabled:1",
                 "aof_rewrite_in_progress:0",
                 "aof_rewrite_scheduled:0",
                 "aof_last_bgrewrite_status:ok",

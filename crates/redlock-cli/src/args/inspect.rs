@@ -33,7 +33,8 @@ pub(crate) struct CheckArgs {
     /// Print one JSON object
     ///
     /// Its fields are verdict (sound, warnings or errors), nodes, and findings. Each finding has
-    /// severity, kind, nodes, what and remedy. Match on kind, because the texts may change.
+    /// severity, kind, nodes, what and remedy. Match on kind, because the texts may change. Notes
+    /// have the severity warning here, and leave the verdict sound.
     #[arg(long)]
     pub(crate) json: bool,
     #[command(flatten)]

@@ -14,7 +14,7 @@ impl Cause {
 
         // The server sends this and closes the connection, so it comes with several kinds.
         if self.problem == Problem::MaxClients {
-            return Some("the server takes no more connections: raise maxclients, or close some");
+            return Some("the server takes no more connections: raise maxclients, or open fewer");
         }
 
         Some(match self.code()? {
@@ -22,19 +22,24 @@ impl Cause {
             "LOADING" => "wait until the server has read its data",
             "MASTERDOWN" => "this replica has lost its primary: name a primary instead",
             "MISCONF" => "the server cannot save its data: look at its log and disk",
-            "OOM" => "the server is out of memory: raise maxmemory, or remove data",
+            "OOM" => {
+                "the server is out of memory: raise maxmemory if its machine has more, or use another Redis"
+            }
             "NOREPLICAS" => {
                 "the server has too few replicas to take writes: see min-replicas-to-write"
             }
             "WRONGTYPE" => {
                 "the key holds another type of data: use another key for the lock or the fencing counter"
             }
-            "BUSY" => "the server is busy with a script: end it with SCRIPT KILL",
+            "BUSY" => {
+                "the server is busy with a script: wait, or ask its owner whether SCRIPT KILL may abort it"
+            }
             _ if self.problem.is_forbidden() => {
                 "grant the Redis user the ACL permissions that docs/operations.md lists"
             }
             _ if self.problem == Problem::NoCounter => {
-                "this is not a fencing counter, and may be another program's data: use another key"
+                "this is not a fencing counter, and may be another program's data: use another key. If leases have \
+                 had tokens from it, raise the new counter first: see docs/fencing.md"
             }
             _ if self.problem == Problem::NoEval => SCRIPTS_REMEDY,
             "NOAUTH" => "this server requires authentication: give a user and a password",

@@ -362,7 +362,7 @@ mod tests {
             (
                 Outcome::Fault(Fault::NotExecuted(oom)),
                 "Redis at redis-a:6379: server error: OOM command not allowed \
-                 (remedy: the server is out of memory: raise maxmemory, or remove data)",
+                 (remedy: the server is out of memory: raise maxmemory if its machine has more, or use another Redis)",
             ),
         ] {
             let quorum = QuorumError {

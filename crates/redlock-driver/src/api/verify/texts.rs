@@ -57,7 +57,8 @@ impl FindingKind {
                 "choose a longer ttl, or see docs/operations.md for the settings that delay a failover".to_owned()
             }
             Self::OpenSlots { .. } => {
-                "let the resharding end before any failover; if none is running, run redis-cli --cluster fix".to_owned()
+                "let the resharding end before any failover; if none is running, ask the cluster's operator to finish \
+                 it, as with redis-cli --cluster fix".to_owned()
             }
             Self::MayEvict { .. } => {
                 "keep locks on a separate Redis that evicts no keys. Without eviction, a full cache would refuse the \
@@ -65,7 +66,8 @@ impl FindingKind {
                     .to_owned()
             }
             Self::ForgetsOnRestart { .. } | Self::ForgetsOnCrash { .. } | Self::ForgetsWhileSaving => {
-                "a restart_guard on all clients prevents a second holder. Changing the server's persistence can \
+                "a restart_guard on all clients, above the longest ttl of any, prevents a second holder. It needs the \
+                 permission for INFO. Changing the server's persistence can \
                  erase its keys or slow down other programs: see docs/operations.md"
                     .to_owned()
             }
@@ -77,8 +79,8 @@ impl FindingKind {
                     .to_owned()
             }
             Self::MayLoseFencing => {
-                "with fencing_by_clock, or run --fence-by-clock, tokens still increase if the clients' clocks agree. \
-                 Only a Redis that keeps each write ends this warning: see docs/fencing.md"
+                "with fencing_by_clock, or run --fence-by-clock, tokens need 64 bits, and still increase if the \
+                 clients' clocks agree. Only a Redis that keeps each write ends this warning: see docs/fencing.md"
                     .to_owned()
             }
             Self::RestartGuardUnsupported { .. } => {
@@ -209,8 +211,8 @@ impl fmt::Display for FindingKind {
             ),
             Self::MayForget => f.write_str("does not say whether it forgets locks when it restarts"),
             Self::DropsTransactions => f.write_str(
-                "drops the transactions of all programs when it restarts, and so loses fenced leases: this version \
-                 loads its AOF as the user default, which may not write",
+                "may drop transactions of all programs when it restarts, and so lose fenced leases: this version \
+                 loads its AOF as the user default, which may not write the keys of this check",
             ),
             Self::MayLoseFencing => f.write_str("may lose fencing counters, and give the same tokens again"),
             Self::RestartGuardUnsupported { field } => {
