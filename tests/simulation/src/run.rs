@@ -1,6 +1,6 @@
 //! Runs the scenario of one seed: calls and faults, then a time without either, then the last checks.
 
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use redlock_driver::Manager;
 use tokio::time::timeout;
 
@@ -36,12 +36,7 @@ pub(crate) fn simulate<F>(
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap();
-    runtime.block_on(async {
+    block_on(Box::pin(async {
         let longest = duration(LONGEST_RUN + 3 * scenario.length);
         let world = World::start(scenario, choices.split(), traces);
         let has_ended = timeout(longest, world.spawn(phases(world.clone(), choices)))
@@ -50,7 +45,17 @@ where
         let mut state = world.state();
         state.require("deadline", has_ended, format_args!("a call never ends"));
         std::mem::take(&mut state.report)
-    })
+    }))
+}
+
+/// Runs a future in paused time. It is boxed, so that tokio's code is not compiled for each test.
+pub(crate) fn block_on<T>(future: LocalBoxFuture<'_, T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build()
+        .unwrap();
+    runtime.block_on(future)
 }
 
 const LONGEST_RUN: Millis = 3_600_000;

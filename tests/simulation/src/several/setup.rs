@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use redlock_driver::{Config, Error, Lease, Lock, Manager, Renewal};
 
 use crate::choices::{Choices, Millis, duration};
+use crate::run::block_on;
 use crate::scenario::{Client, ConnectionKind, Scenario};
 use crate::world::handle::{World, pause};
 use crate::world::history::Role;
@@ -33,19 +34,14 @@ pub(crate) fn simulate_with<T>(
 ) -> T {
     let mut fixed = calm_scenario(nodes, clients, distance);
     change(&mut fixed);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap();
-    runtime.block_on(async {
+    block_on(Box::pin(async {
         let world = World::start(fixed, Choices::new(1), false);
         world.state().has_faults = false;
         let managers: Vec<_> = (0..clients).map(|client| manager(&world, client)).collect();
         let output = scenario(&world, &managers).await;
         assert_eq!(world.state().report.violation, None);
         output
-    })
+    }))
 }
 
 /// Returns a scenario without random faults, whose clients have the default settings.

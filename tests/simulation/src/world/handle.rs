@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker, ready};
 
+use futures_util::future::BoxFuture;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
@@ -55,7 +56,12 @@ impl World {
 
     /// Runs a task. The run fails if the task panics, or if it never waits: then paused time would stand still.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-        let (world, mut task) = (self.clone(), Box::pin(task));
+        self.spawn_boxed(Box::pin(task))
+    }
+
+    /// Is not generic, so that tokio's code for a task is compiled once, and not for each test.
+    fn spawn_boxed(&self, mut task: BoxFuture<'static, ()>) -> JoinHandle<()> {
+        let world = self.clone();
         let mut order = self.state().choices.split();
         let (mut polls, mut checked_at) = (0_u64, None);
         tokio::spawn(poll_fn(move |cx| {
