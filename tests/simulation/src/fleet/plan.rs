@@ -204,21 +204,29 @@ impl Plan {
         }
     }
 
-    /// Returns which share of the capacity must be served during the event. With `None`, only the
-    /// leases and the recovery are checked.
+    /// Returns which share of the capacity must be served during the event, if that is a peak.
     pub(super) fn least_share(&self) -> Option<f64> {
         // Each manager learns of a peak from its own timeouts. The backlog from that lasts for seconds, and longer in
         // a larger fleet.
         let is_short_and_steep = self.seconds < 8 && self.peak > 200;
         let is_mostly_onset = is_short_and_steep || self.capacity < 3 * self.managers;
 
+        // These bounds are about half of what is served. Even if no call is served once the backlog
+        // has built up, those of the first moments are.
+        let before_backlog = 0.3 / self.seconds as f64;
+        let is_largest_fleet = self.capacity < 2 * self.managers;
+
         match self.call {
             _ if self.event != Event::Peak => None,
+            // Probes pass no window.
+            Call::Probe => Some(before_backlog),
             // Their late replies are wasted, so they are served only if the managers take turns.
-            Call::TryAcquire if is_mostly_onset && self.seconds >= 20 => Some(0.2),
-            _ if is_mostly_onset => None,
-            // Probes pass no window, so only those are served that come before the backlog.
-            Call::Probe => None,
+            Call::TryAcquire if is_mostly_onset && self.seconds < 20 => Some(before_backlog),
+            Call::TryAcquire if is_mostly_onset && !is_largest_fleet => Some(0.25),
+            _ if is_largest_fleet && self.seconds < 15 => Some(before_backlog),
+            _ if is_largest_fleet => Some(0.2),
+            Call::Acquire if is_mostly_onset && self.seconds >= 20 => Some(0.35),
+            _ if is_mostly_onset => Some(0.3),
             // Waiters also pay for their lines.
             Call::AcquireWithin => Some(0.3),
             _ if self.seconds < 20 => Some(0.3),
