@@ -174,6 +174,25 @@ fn idle_connection_is_tested_within_seconds_of_a_late_reply() {
     }
 }
 
+/// These are the calls of `redlock run`. A fleet of them keeps a server behind if each dials again.
+#[test]
+fn attempt_with_a_longer_timeout_keeps_its_connection_through_a_stall() {
+    simulate(1, 1, 1, async |world, managers| {
+        let lock = managers[0].lock("a");
+        cycle(&lock).await;
+        world.state().freeze(0, 5_000);
+        lock.try_acquire().await.unwrap_err();
+        pause(200).await;
+
+        let patient = lock.configure(|config| config.operation_timeout(duration(4_600)));
+        let lease = patient.try_acquire().await.unwrap();
+
+        assert_eq!(world.state().links.len(), 2);
+        assert_eq!(attempts(world), 3);
+        lease.release().await.unwrap();
+    });
+}
+
 #[test]
 fn read_after_an_idle_time_takes_one_round_trip() {
     for latency in [200, 330, 380] {

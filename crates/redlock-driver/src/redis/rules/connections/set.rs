@@ -12,6 +12,7 @@
 
 use std::collections::VecDeque;
 use std::mem;
+use std::time::Duration;
 
 use redlock_core::{Cause, Instant};
 
@@ -306,6 +307,14 @@ impl<S> ConnectionSet<S> {
     /// Returns whether an attempt waits on any connection, and will not end with its timeout.
     pub(crate) fn has_open_attempt(&self, now: Instant) -> bool {
         self.entries().any(|entry| entry.stays_open(now))
+    }
+
+    /// Returns the longest timeout of the attempts that wait on the current connection, or zero.
+    pub(crate) fn attempt_timeout(&self, now: Instant) -> Duration {
+        let entries = self.current.iter().flat_map(Pipeline::entries);
+        let attempts = entries.filter(|entry| entry.can_begin_again(now));
+        let timeouts = attempts.map(|entry| entry.reply_timeout);
+        timeouts.max().unwrap_or_default()
     }
 
     /// Marks the retired connections as untested on which an open attempt is late. One that was

@@ -108,8 +108,17 @@ impl SilenceTimer {
         // While the server is silent, the clean-up of failed attempts is worth fewer connections.
         let can_wait =
             self.is_server_silent() && !self.has_release && !connections.has_open_attempt(now);
-        let factor = if can_wait { 4 } else { 1 };
-        (self.limit(now) * factor).min(MAX_LIMIT)
+        if !can_wait {
+            return self.limit(now);
+        }
+
+        // An attempt with a longer timeout keeps that. If the next connection replied first at the
+        // end of a stall, the attempt would begin again while the server is still behind.
+        let mut limit = self.limit(now) * 4;
+        if !self.is_urgent(now) {
+            limit = limit.max(connections.attempt_timeout(now));
+        }
+        limit.min(MAX_LIMIT)
     }
 
     /// Returns whether the current connection has been idle for a whole lifetime.
