@@ -92,10 +92,9 @@ impl<R: Runtime> Manager<R> {
     ///   no password
     ///
     /// Use it when a program starts, and for monitoring. It has its own connections, up to four
-    /// at a time to each server, and leases do not wait for it.
-    /// The settings of the manager decide what counts
-    /// as a problem, and not those of single locks. Behind [`Node::cluster`](crate::Node::cluster),
-    /// only one shard is checked.
+    /// at a time to each server, and leases do not wait for it. The settings of the manager decide
+    /// what counts as a problem, and not those of single locks. Behind
+    /// [`Node::cluster`](crate::Node::cluster), only one shard is checked.
     ///
     /// The trial lease has its own key, which expires after a few seconds if it cannot be released.
     /// [`verify_with`](Self::verify_with) chooses the key.
