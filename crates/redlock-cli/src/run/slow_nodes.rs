@@ -75,18 +75,9 @@ pub(super) fn timeout_after(lease: &Lease, config: &Config) -> Option<Duration> 
 /// A new process knows nothing of a backlog. If hundreds gave up each attempt just as early, none
 /// would succeed, and their attempts would keep the server late.
 fn longer_timeout(config: &Config, time_left: Duration) -> Duration {
-    let timeout = config.operation_timeout();
-
-    // The connection may be dead, so half of the time stays for further attempts. A short
-    // `--at-least` leaves too little for two.
-    let has_time_for_two = time_left >= timeout.saturating_mul(8);
-    let share = if has_time_for_two {
-        time_left / 2
-    } else {
-        time_left
-    };
-
-    share.min(config.ttl().as_duration() / 5).max(timeout)
+    // The connection may be dead, so half of the time stays for further attempts.
+    let longest = (config.ttl().as_duration() / 5).min(time_left / 2);
+    longest.max(config.operation_timeout())
 }
 
 fn has_timed_out(outcome: &Outcome) -> bool {

@@ -31,10 +31,8 @@ fn job_runs_although_each_reply_is_later_than_the_default_timeout() {
     let relay = Relay::start(server.address());
     relay.delay_replies(ms(800));
 
-    for options in ["--resource r", "--resource short --at-least 2200ms"] {
-        let mut job = program(&[relay.url()], &format!("run {options} -- echo ran"));
-        assert_eq!(Running::start(&mut job).finish().succeeded(), "ran\n");
-    }
+    let mut job = program(&[relay.url()], "run --resource r -- echo ran");
+    assert_eq!(Running::start(&mut job).finish().succeeded(), "ran\n");
 }
 
 #[test]
@@ -130,7 +128,7 @@ fn longer_timeout_leaves_time_for_a_new_connection_within_at_least() {
     let relay = Relay::start(server.address());
     relay.black_hole_new(true);
 
-    let words = "run --resource r --at-least 5500ms -- echo ran";
+    let words = "run --resource r --at-least 4500ms -- echo ran";
     let mut job = Running::start(&mut program(&[relay.url()], words));
     wait_until("the job has dialled again", HANG_LIMIT, || {
         relay.connections() >= 2
