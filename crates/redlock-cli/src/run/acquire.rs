@@ -73,7 +73,8 @@ async fn print_ticket(
         ControlFlow::Continue(lease) => lease,
         ControlFlow::Break(code) => return Ok(code),
     };
-    let longer_timeout = slow_nodes::timeout_after(&lease, acquisition.manager.config());
+    let config = acquisition.manager.config();
+    let is_granted_late = slow_nodes::is_granted_late(&lease, config);
 
     let ticket = tokio::select! {
         biased;
@@ -86,9 +87,10 @@ async fn print_ticket(
     // A failed hand-over releases its lease. If the server is only slow, the wait goes on.
     if let Err(Error::NotExtended(_)) = ticket
         && !acquisition.has_timeout
-        && let Some(timeout) = longer_timeout
+        && is_granted_late
         && let Some(wait) = rest_of(acquisition.wait, started)
     {
+        let timeout = slow_nodes::longer_timeout(config, slow_nodes::MAX_RETRY_TIME);
         let again = Acquisition {
             wanted: &acquisition.wanted.with_timeout(timeout),
             has_timeout: true,

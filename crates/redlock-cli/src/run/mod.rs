@@ -93,8 +93,9 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
             ControlFlow::Break(code) => return Ok(code),
         };
 
-        if args.lease.wait.is_some() && args.nodes.timeout.is_none() {
-            unconfirmed.set_timeout(slow_nodes::timeout_after(&lease, manager.config()));
+        let has_short_timeout = args.lease.wait.is_some() && args.nodes.timeout.is_none();
+        if has_short_timeout && slow_nodes::is_granted_late(&lease, manager.config()) {
+            unconfirmed.expect_late_replies();
         }
 
         let result = session.run(lease, terminal, signals).await;
@@ -103,7 +104,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
         }
 
         tokio::select! {
-            // If too few nodes have confirmed `--at-least`, give the manager time to repeat that.
+            // If too few nodes have confirmed the release, the manager may need time to repeat it.
             () = unconfirmed.wait(store.clone(), &manager, &reporter) => {}
             _ = wait::next_termination(signals) => {}
         }

@@ -56,25 +56,24 @@ pub(super) async fn acquire(wanted: &Wanted, limit: Duration) -> Result<Lease, E
     result
 }
 
-/// Returns the timeout for the steps after an acquire, if a late reply has just granted `lease`.
+/// Returns whether a late reply has just granted `lease`. A `--max-hold` below the TTL hides that.
 ///
 /// With `--wait`, the library waits for such a reply. But its lease keeps the short timeout, within
 /// which that server confirms neither a hand-over nor a release.
-pub(super) fn timeout_after(lease: &Lease, config: &Config) -> Option<Duration> {
+pub(super) fn is_granted_late(lease: &Lease, config: &Config) -> bool {
     let ttl = config.ttl();
     let validity = ttl.as_duration().saturating_sub(config.drift().drift(ttl));
     let validity = validity.min(config.max_hold().unwrap_or(Duration::MAX));
 
     // The validity counts from when the command was sent.
-    let was_late = validity.saturating_sub(lease.valid_for()) >= config.operation_timeout();
-    was_late.then(|| longer_timeout(config, MAX_RETRY_TIME))
+    validity.saturating_sub(lease.valid_for()) >= config.operation_timeout()
 }
 
 /// Returns the timeout for an attempt and its lease, after one that has timed out.
 ///
 /// A new process knows nothing of a backlog. If hundreds gave up each attempt just as early, none
 /// would succeed, and their attempts would keep the server late.
-fn longer_timeout(config: &Config, time_left: Duration) -> Duration {
+pub(super) fn longer_timeout(config: &Config, time_left: Duration) -> Duration {
     // The connection may be dead, so half of the time stays for further attempts.
     let longest = (config.ttl().as_duration() / 5).min(time_left / 2);
     longest.max(config.operation_timeout())

@@ -20,8 +20,7 @@ use crate::store::{Key, Status, Store};
 pub(super) struct UnconfirmedRelease {
     release: OnceCell<Release>,
     has_succeeded: Cell<bool>,
-    /// Replaces the operation timeout, if the server has been too slow for that.
-    timeout: Cell<Option<Duration>>,
+    expects_late_replies: Cell<bool>,
 }
 
 pub(super) struct Release {
@@ -51,52 +50,62 @@ impl UnconfirmedRelease {
         debug_assert!(result.is_ok(), "a run has one lease");
     }
 
-    pub(super) fn set_timeout(&self, timeout: Option<Duration>) {
-        self.timeout.set(timeout);
+    /// Notes that the server has been too slow for the operation timeout of the lease.
+    pub(super) fn expect_late_replies(&self) {
+        self.expects_late_replies.set(true);
     }
 
     /// Waits while the manager repeats a release that is to keep the resource locked for
     /// `--at-least`. Without it the keys expire with their ttl, and another machine runs the job
-    /// again.
+    /// again. For any other release, it waits only on a slow server.
     pub(super) async fn wait(&self, mut store: Store, manager: &Manager, reporter: &Reporter) {
         let Some(release) = self.release.get() else {
             return;
         };
-        let Some(at_least) = manager.config().hold_at_least() else {
-            return;
-        };
-        // Retrying is of no use once `--at-least` is over, or the keys have expired.
+        let config = manager.config();
+        if self.expects_late_replies.get() {
+            store.timeout = SLOW_READ;
+        }
+
+        // No key needs to be kept once `--at-least` is over, or can be once it has expired.
+        let at_least = config.hold_at_least().unwrap_or_default();
         let end = at_least.min(release.valid_for);
-        let Some(limit) = end.checked_sub(release.started.elapsed()) else {
+        let limit = end.saturating_sub(release.started.elapsed());
+        if limit.is_zero() {
+            if self.expects_late_replies.get() {
+                let _ = timeout(SLOW_READ, self.wait_for_success(&mut store, config)).await;
+            }
             return;
-        };
+        }
 
         reporter.print_interactive(format!(
             "{}: --at-least is not confirmed yet; retrying for up to {limit:.1?}",
             names::join(&release.resources)
         ));
-        store.timeout = self.timeout.get().unwrap_or(store.timeout);
         let result = timeout(limit, release.wait_until_kept(&mut store, manager)).await;
 
         // `Ok(true)` means that a majority keeps the keys. With `--replicas` that is no success
         // yet: the key at the primary does not show that the replicas have it.
-        if result == Ok(true) && manager.config().replicas() == 0 {
+        if result == Ok(true) && config.replicas() == 0 {
             self.has_succeeded.set(true);
         }
     }
 
     /// Closes the manager, which repeats an unconfirmed release, and then checks its success.
     pub(super) async fn close(&self, mut store: Store, manager: &Manager) {
-        if self.release.get().is_some() {
-            store.timeout = self.timeout.get().unwrap_or(store.timeout);
-        }
+        manager.close().await;
+        self.check(&mut store, manager.config()).await;
+    }
 
-        manager.close_within(store.timeout).await;
-        self.check(store, manager.config()).await;
+    async fn wait_for_success(&self, store: &mut Store, config: &Config) {
+        while !self.has_succeeded.get() {
+            sleep(CHECK_INTERVAL).await;
+            self.check(store, config).await;
+        }
     }
 
     /// Reads the keys, to find out whether the release has succeeded.
-    async fn check(&self, mut store: Store, config: &Config) {
+    async fn check(&self, store: &mut Store, config: &Config) {
         let Some(release) = self.release.get() else {
             return;
         };
@@ -146,6 +155,8 @@ impl Release {
             loop {
                 // A read through the manager also makes it connect again soon.
                 let mut status = store.status_through(manager, resource).await;
+
+                // The timeout of that read is too short for a slow server.
                 if store.timeout > manager.config().operation_timeout() {
                     status = store.status(resource).await;
                 }
@@ -187,6 +198,9 @@ impl Release {
 
 /// The time between two reads while the release is repeated.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The time for a read from a slow server, with its dial and login.
+const SLOW_READ: Duration = Duration::from_secs(5);
 
 /// The first digits of a token name its manager.
 const SAME_DIGITS: usize = 16;

@@ -8,6 +8,7 @@ use redlock_tests::harness::{
     Cluster, Dns, DnsAnswer, HANG_LIMIT, Relay, Server, may_own_servers, own_servers,
     unused_address, wait_until,
 };
+use rustix::process::Signal;
 
 use crate::support::{Files, Running, ms, node_options, redlock};
 
@@ -66,11 +67,28 @@ fn each_step_after_a_slow_acquire_works() {
                 };
 
                 assert!(pttl_after("acquire", "--ttl 5m") > 60_000);
-                assert!(pttl_after("run", "--at-least 5m -- true") > 60_000);
+                assert!(pttl_after("run", "--ttl 15s --at-least 5m -- true") > 60_000);
                 assert_eq!(pttl_after("run", "-- true"), -2);
             });
         }
     });
+}
+
+#[test]
+fn stop_does_not_wait_for_a_server_that_was_slow_at_the_acquire() {
+    let (server, files) = (Server::start(), Files::new());
+    let relay = Relay::start(server.address());
+    relay.delay_replies(ms(700));
+    let mut command = program(&[relay.url()], "run --resource r --wait 1m -- sh -c");
+    command.arg("echo >runs; exec sleep 600");
+    let mut job = Running::start(command.current_dir(&files));
+    files.await_line("runs");
+
+    // A job that waited for these replies would find its release confirmed.
+    relay.delay_replies(ms(2_200));
+    job.signal(Signal::TERM);
+
+    job.finish().assert(143, "not known to be released");
 }
 
 #[test]
