@@ -1,7 +1,9 @@
 //! The setup of a server: persistence, the restart guard, and users.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
+use redis::Value;
 use redlock_blocking::topology::FindingKind;
 use redlock_blocking::{Error, Lock, Manager};
 use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers, wait_until};
@@ -59,7 +61,7 @@ fn steps_for_the_aof_keep_all_keys() {
     if !may_own_servers() {
         return;
     }
-    let [dry_run, turn_on, info, save] = steps("Turn on the append-only file");
+    let [dry_run, get_user, turn_on, info, save] = steps("Turn on the append-only file");
     let [primary, replica] = [(); 2].map(|()| start("default", WITH_PASSWORD));
     let neighbour = Neighbour::start("default", &[&primary]);
     replica.follow(&primary);
@@ -67,6 +69,9 @@ fn steps_for_the_aof_keep_all_keys() {
     for server in [&replica, &primary] {
         if !is_redis_6(server) {
             assert_eq!(run::<String>(server, dry_run), "OK");
+            let user: HashMap<String, Value> = run(server, get_user);
+            assert_eq!(user["commands"], Value::BulkString("+@all".into()));
+            assert_eq!(user["keys"], Value::BulkString("~*".into()));
         }
         run::<()>(server, turn_on);
         wait_until("the file is written", HANG_LIMIT, || {
