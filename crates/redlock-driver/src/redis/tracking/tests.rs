@@ -94,6 +94,30 @@ async fn key_is_read_once_for_each_change() {
     assert_eq!(server.calls(0).len(), 3);
 }
 
+#[tokio::test(start_paused = true)]
+async fn failover_ends_a_watch_whose_read_has_no_reply() {
+    let failovers: [fn(&TrackingConnection<FakeServer>); 2] =
+        [TrackingConnection::disconnect, |tracking| {
+            tracking.end_watches(|_| true)
+        }];
+
+    for fail_over in failovers {
+        let server = FakeServer::new([]);
+        let tracking = tracking(&server);
+        let mut watch = connected(&server, &tracking).await;
+        server.reply(0, 1, text("a"));
+        assert!(see(&mut watch).await.is_some());
+
+        // The server freezes after it has reported a change.
+        server.invalidate(0, Some("k"));
+        assert_eq!(see(&mut watch).await, Some(KeyState::Changed));
+        assert_eq!(see(&mut watch).await, None);
+
+        fail_over(&tracking);
+        assert_eq!(see(&mut watch).await, Some(KeyState::Ended));
+    }
+}
+
 fn words(line: &str) -> Vec<String> {
     line.split(' ').map(String::from).collect()
 }

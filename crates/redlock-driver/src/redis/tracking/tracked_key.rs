@@ -125,7 +125,7 @@ impl<R: Connect> TrackedKey<R> {
     fn reader(&self, connection: R::Connection) -> KeyReader<R> {
         KeyReader {
             runtime: self.tracking.runtime.clone(),
-            // Until a read has its reply, callers ask after each `retry_delay`. So a slow server
+            // Callers still ask now and then while a read waits for its reply. So a slow server
             // need not cost a connection.
             timeout: backoff::BACKGROUND.max(*lock(&self.tracking.timeout)),
             connection,
@@ -210,7 +210,18 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
                 },
                 WatchStep::Reading { generation, reply } => {
                     let generation = *generation;
-                    let reply = ready!(reply.poll_unpin(cx));
+                    let Poll::Ready(reply) = reply.poll_unpin(cx) else {
+                        // After the first read, the caller may rely on this watch and not poll. So
+                        // it must not wait for a frozen primary that has been replaced.
+                        let is_replaced =
+                            !self.tracking.is_in_use(generation) || self.subscriber.has_moved();
+                        if self.has_read && is_replaced {
+                            self.step = WatchStep::Ended;
+                            continue;
+                        }
+                        return Poll::Pending;
+                    };
+
                     if let Some(state) = self.on_read(generation, reply) {
                         return Poll::Ready(state);
                     }
