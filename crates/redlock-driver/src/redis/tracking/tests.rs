@@ -98,7 +98,7 @@ async fn key_is_read_once_for_each_change() {
 async fn failover_ends_a_watch_whose_read_has_no_reply() {
     let failovers: [fn(&TrackingConnection<FakeServer>); 2] =
         [TrackingConnection::disconnect, |tracking| {
-            tracking.end_watches(|_| true)
+            tracking.end_watches(|_| true);
         }];
 
     for fail_over in failovers {
