@@ -1,6 +1,6 @@
 //! The setup of a server: persistence, the restart guard, and users.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use redis::Value;
@@ -69,7 +69,7 @@ fn steps_for_the_aof_keep_all_keys() {
     for server in [&replica, &primary] {
         if !is_redis_6(server) {
             assert_eq!(run::<String>(server, dry_run), "OK");
-            let user: HashMap<String, Value> = run(server, get_user);
+            let user: BTreeMap<String, Value> = run(server, get_user);
             assert_eq!(user["commands"], Value::BulkString("+@all".into()));
             assert_eq!(user["keys"], Value::BulkString("~*".into()));
         }
