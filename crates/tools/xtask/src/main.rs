@@ -86,6 +86,7 @@ Environment:
   REDLOCK_REDIS_ADDRS    host:port,... of running primaries to test against; tests that would harm them do
                          not run, and are listed at the end
   REDLOCK_SERVERS_DIR    where fetched servers are kept, if not in ~/.cache/redlock/servers
+  CARGO_INCREMENTAL      1: `test` shares its build with plain `cargo test`, and is faster after an edit
   CI                     set: `check` fails when there is no Valkey, instead of going on without
 ";
 

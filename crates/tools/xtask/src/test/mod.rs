@@ -11,6 +11,8 @@ mod released;
 mod upgrade;
 mod valkey;
 
+use std::env;
+
 use self::environment::{Form, TestEnvironment};
 use self::not_run::NotRun;
 pub(crate) use self::options::Options;
@@ -50,11 +52,15 @@ pub(crate) fn upgrade(prefix: &str) -> Result<(), String> {
 
 /// Runs plain `cargo test`. Fetches Redis if it is missing, and needs no other tool.
 fn default_members() -> Result<NotRun, String> {
-    TestEnvironment::with_redis(Form::Short)?.run(&mut cargo(&[
-        "test",
-        "--locked",
-        "--no-fail-fast",
-    ]))
+    let mut test = cargo(&["test", "--locked", "--no-fail-fast"]);
+
+    // This is often the only build in a clone. The data for incremental builds would slow it down,
+    // and take gigabytes.
+    if env::var_os("CARGO_INCREMENTAL").is_none() {
+        test.env("CARGO_INCREMENTAL", "0");
+    }
+
+    TestEnvironment::with_redis(Form::Short)?.run(&mut test)
 }
 
 /// Checks the sources, and runs the tests of the central crates that need no server.
