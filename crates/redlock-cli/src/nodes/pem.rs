@@ -10,6 +10,7 @@ use super::file::{self, SizeLimit};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PemFile {
     blocks: Vec<Block>,
+    first_stray_marker: Option<usize>,
 }
 
 /// The lines from a `BEGIN` line to its `END` line.
@@ -20,14 +21,14 @@ pub(super) struct Block {
 }
 
 impl PemFile {
-    /// Reads a file. Fails with [`io::ErrorKind::InvalidData`] if a block is incomplete.
+    /// Reads a file. Fails with [`io::ErrorKind::InvalidData`] if a block has no end.
     pub(super) fn read(path: &Path) -> io::Result<Self> {
         let bytes = file::read(path, MAX_SIZE)?;
 
         Self::parse(&String::from_utf8_lossy(&bytes)).map_err(|line| {
             let message = format!(
                 "it is not in PEM format at line {line}: each -----BEGIN line needs its \
-                 -----END line, as UTF-8, and nothing may stand before either"
+                 -----END line"
             );
             io::Error::new(io::ErrorKind::InvalidData, message)
         })
@@ -35,6 +36,12 @@ impl PemFile {
 
     pub(super) fn blocks(&self) -> &[Block] {
         &self.blocks
+    }
+
+    /// Returns the first line that has a `BEGIN` or an `END` outside of all blocks. It may be an
+    /// explanation, which RFC 7468 allows, or a part of a block that cannot be read.
+    pub(super) fn first_stray_marker(&self) -> Option<usize> {
+        self.first_stray_marker
     }
 
     /// Returns the blocks, without the text between them.
@@ -46,9 +53,9 @@ impl PemFile {
         text.into_bytes()
     }
 
-    /// Finds the blocks. Fails with the number of the line at which one is incomplete.
+    /// Finds the blocks. Fails with the number of the line at which one lacks its end.
     fn parse(text: &str) -> Result<Self, usize> {
-        let mut blocks = Vec::new();
+        let mut file = Self::default();
         // The block that has not ended yet, and the number of its first line.
         let mut open: Option<(Block, usize)> = None;
 
@@ -57,22 +64,28 @@ impl PemFile {
                 open = match (open, piece) {
                     (None, Piece::Begin(label)) => Some((Block::new(label), number)),
                     (None, Piece::Text(_)) => None,
+                    (None, Piece::End(_) | Piece::Damaged) => {
+                        file.first_stray_marker.get_or_insert(number);
+                        None
+                    }
                     (Some((mut block, begun_at)), Piece::Text(text)) => {
                         block.push_line(text);
                         Some((block, begun_at))
                     }
                     (Some((block, _)), Piece::End(label)) if label == block.label => {
-                        blocks.push(block);
+                        file.blocks.push(block);
                         None
                     }
-                    (_, Piece::Begin(_) | Piece::End(_) | Piece::Damaged) => return Err(number),
+                    (Some(_), Piece::Begin(_) | Piece::End(_) | Piece::Damaged) => {
+                        return Err(number);
+                    }
                 };
             }
         }
 
         match open {
             Some((_, begun_at)) => Err(begun_at),
-            None => Ok(Self { blocks }),
+            None => Ok(file),
         }
     }
 }
@@ -186,27 +199,41 @@ mod tests {
             clean.replace('\n', "\r\n    "),
             clean.replace('\n', "\r"),
         ] {
-            let found = PemFile::parse(&text).unwrap().to_bytes();
-            assert_eq!(String::from_utf8(found).unwrap(), clean, "{text:?}");
+            let file = PemFile::parse(&text).unwrap();
+            let found = String::from_utf8(file.to_bytes()).unwrap();
+            assert_eq!(found, clean, "{text:?}");
+            assert_eq!(file.first_stray_marker(), None, "{text:?}");
         }
     }
 
     #[test]
-    fn incomplete_block_is_refused_with_its_line() {
+    fn block_without_an_end_is_refused_with_its_line() {
         let (without_end, _) = TWO.rsplit_once('\n').unwrap();
-        let (_, without_begin) = TWO.split_once('\n').unwrap();
 
         for (text, line) in [
             (format!("{ONE}\n{without_end}"), 4),
             (format!("{without_end}\n{ONE}"), 4),
             (format!("{without_end}{ONE}"), 3),
+            (TWO.replace("END PRIVATE", "END PUBLIC"), 4),
+        ] {
+            assert_eq!(PemFile::parse(&text), Err(line), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn stray_marker_is_noted_and_the_other_blocks_are_found() {
+        let (_, without_begin) = TWO.split_once('\n').unwrap();
+
+        for (text, line) in [
+            (format!("Copy from -----BEGIN CERTIFICATE-----\n{ONE}"), 1),
             (format!("{ONE}\n{without_begin}"), 6),
             (format!("{ONE}\nkey: {TWO}"), 4),
             (format!("{ONE}\n{}", TWO.replace('\n', " ")), 4),
             (format!("{ONE}\n{}", TWO.replace("", "\0")), 4),
-            (TWO.replace("END PRIVATE", "END PUBLIC"), 4),
         ] {
-            assert_eq!(PemFile::parse(&text), Err(line), "{text:?}");
+            let file = PemFile::parse(&text).unwrap();
+            assert_eq!(file.to_bytes(), format!("{ONE}\n").as_bytes(), "{text:?}");
+            assert_eq!(file.first_stray_marker(), Some(line), "{text:?}");
         }
     }
 }

@@ -179,19 +179,26 @@ struct OptionFile<'a> {
 }
 
 impl<'a> OptionFile<'a> {
-    /// Reads the file of an option, if that is given.
+    /// Reads the file of an option, if that is given. Warns of a block that cannot be read.
     fn read(option: &'static str, path: Option<&'a Path>) -> Result<Option<Self>, Failure> {
         let Some(path) = path else {
             return Ok(None);
         };
 
-        match PemFile::read(path) {
-            Ok(pem) => Ok(Some(Self { option, path, pem })),
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                Err(unusable(option, path, &error.to_string()))
-            }
-            Err(error) => Err(unusable(option, path, &file::explain(&error))),
+        let pem = PemFile::read(path).map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData => unusable(option, path, &error.to_string()),
+            _ => unusable(option, path, &file::explain(&error)),
+        })?;
+
+        // The other blocks may be all that TLS needs, so this is no reason to skip a job.
+        if let Some(line) = pem.first_stray_marker() {
+            note(&format!(
+                "warning: {option} {}: the -----BEGIN or -----END in line {line} is not used: a \
+                 block needs both, each on a line of its own, as UTF-8",
+                path.display()
+            ));
         }
+        Ok(Some(Self { option, path, pem }))
     }
 
     /// Returns its certificates. Fails if it has none.

@@ -70,10 +70,14 @@ fn no_pem_block_is_dropped_silently() {
     let (incomplete, _) = old_ca.split_once("-----END").unwrap();
     let trusted = old_ca.replace(" CERTIFICATE", " TRUSTED CERTIFICATE");
     let second_key = old.identity("other").key;
+    let explanation = "Copy all from -----BEGIN CERTIFICATE----- on.\n";
+    let in_utf_16 = old_ca.replace("", "\0");
     let too_large = "\n".repeat(16 * 1_024 * 1_024);
     for (index, option) in ["--tls-ca", "--tls-cert", "--tls-key"].iter().enumerate() {
         for (addition, code, words) in [
             (incomplete, 64, "not in PEM format at line"),
+            (explanation, 0, "-----BEGIN or -----END in line"),
+            (&in_utf_16, 0, "-----BEGIN or -----END in line"),
             (&trusted, 0, "TRUSTED CERTIFICATE----- in it is not used"),
             (&second_key, 0, "PRIVATE KEY----- in it is not used"),
             (&too_large, 64, "larger than 16 MiB"),
