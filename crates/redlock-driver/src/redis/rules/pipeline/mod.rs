@@ -374,7 +374,7 @@ impl<S> Pipeline<S> {
 
         // A final "taken" may only mean that the release before this request has yet to be resent.
         if let Next::Done(Ok(reply)) = &next
-            && self.is_blocked_by_rejected_release(&entry.request, reply)
+            && self.is_blocked_by_rejected_release(entry, reply)
             && may_resend()
         {
             return Next::Again(codec::NOT_EXECUTED);
@@ -385,13 +385,18 @@ impl<S> Pipeline<S> {
     /// Returns whether a request has found a key taken whose release is being sent again. Behind
     /// that release, another try may find the key free.
     #[inline]
-    fn is_blocked_by_rejected_release(&self, request: &Request, reply: &Reply) -> bool {
+    fn is_blocked_by_rejected_release(&self, entry: &Entry<S>, reply: &Reply) -> bool {
+        let request = &entry.request;
         if self.rejected_releases.is_empty() || !(request.description.is_taken)(reply) {
             return false;
         }
 
+        // A read need not show the releases that were requested after it. While other tasks keep
+        // cancelling their acquires, it would be sent again and again.
+        let is_acquire = request.role == Role::Acquire;
         self.rejected_releases
             .iter()
+            .filter(|release| is_acquire || release.id < entry.id)
             .flat_map(|release| release.request.keys())
             .any(|key| request.keys().contains(key))
     }

@@ -93,6 +93,32 @@ async fn acquire_is_sent_again_behind_a_repeated_delete() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn read_is_sent_again_only_behind_a_delete_that_came_before_it() {
+    let no_script = || Ok(error_reply("NOSCRIPT No matching script"));
+    let value = || Ok(Value::BulkString(b"other".to_vec()));
+    let (earlier, later) = (delete(1, 1_000), delete(2, 1_000));
+    let read = Request::read(Arc::clone(&earlier.key), earlier.deadline);
+
+    let (server, node) = known().await;
+    let _earlier = send(&node, &earlier).await;
+    let found = send(&node, &read).await;
+    let _later = send(&node, &later).await;
+    server.reply(0, 3, no_script());
+    server.reply(0, 4, value());
+    settle().await;
+    assert_eq!(server.words(0, 7)[0], "GET");
+
+    server.reply(0, 5, no_script());
+    server.reply(0, 6, Ok(Value::Int(1)));
+    server.reply(0, 7, value());
+    settle().await;
+    assert_eq!(server.calls(0)[8..], ["EVAL 02"]);
+
+    let other = Reply::Text(b"other".as_slice().into());
+    assert_eq!(found.await.unwrap(), Ok(other));
+}
+
+#[tokio::test(start_paused = true)]
 async fn repeated_delete_is_sent_before_waiting_commands() {
     let (server, node) = known().await;
     let _deleted = send(&node, &delete(1, 1_000)).await;
