@@ -49,8 +49,8 @@ struct State {
     /// The tokens of the last acquires that have stored nothing. A lease sends a delete after those
     /// too.
     refused: VecDeque<(Token, CleanUp)>,
-    /// For each key, a channel with one receiver for each release that is under way.
-    under_way: BTreeMap<Arc<str>, watch::Sender<()>>,
+    /// For each key, a channel for each release that is under way. It closes when that has ended.
+    under_way: BTreeMap<Arc<str>, Vec<watch::Sender<()>>>,
     /// For each token, a channel with one receiver for each acquire that is running.
     acquiring: BTreeMap<Token, watch::Sender<bool>>,
 }
@@ -94,17 +94,38 @@ impl State {
         self.refused.remove(index).map(|(_, clean_up)| clean_up)
     }
 
-    /// Marks a release of these keys as under way, until the receivers are dropped.
-    fn begin_release(&mut self, keys: &[Arc<str>]) -> Vec<watch::Receiver<()>> {
-        let subscribe = |key| self.under_way.entry(key).or_default().subscribe();
-        keys.iter().cloned().map(subscribe).collect()
+    /// Marks a release of these keys as under way, until the receiver is dropped.
+    fn begin_release(&mut self, keys: &[Arc<str>]) -> watch::Receiver<()> {
+        let (sender, receiver) = watch::channel(());
+        for key in keys {
+            let releases = self.under_way.entry(Arc::clone(key)).or_default();
+            releases.push(sender.clone());
+        }
+        receiver
     }
 
-    /// Removes the entries of those keys for which no release is under way.
+    /// Resolves when the releases of these keys that are under way have ended. It does not wait for
+    /// later ones, because other tasks may begin them without a pause.
+    fn finished(&self, keys: &[Arc<str>]) -> impl Future<Output = ()> + use<> {
+        let of_keys = keys.iter().filter_map(|key| self.under_way.get(key));
+        let releases: Vec<_> = of_keys.flatten().cloned().collect();
+
+        async move {
+            for release in releases {
+                release.closed().await;
+            }
+        }
+    }
+
+    /// Removes the releases of these keys that have ended.
     fn remove_finished(&mut self, keys: &[Arc<str>]) {
         for key in keys {
-            let channel = self.under_way.get(key);
-            if channel.is_some_and(watch::Sender::is_closed) {
+            let Some(releases) = self.under_way.get_mut(key) else {
+                continue;
+            };
+
+            releases.retain(|release| !release.is_closed());
+            if releases.is_empty() {
                 self.under_way.remove(key);
             }
         }
@@ -143,13 +164,8 @@ impl Releases {
     }
 
     /// Resolves when the releases of these keys that are under way have ended.
-    pub(crate) async fn finished(&self, keys: &[Arc<str>]) {
-        for key in keys {
-            let under_way = self.lock().under_way.get(key).cloned();
-            if let Some(under_way) = under_way {
-                under_way.closed().await;
-            }
-        }
+    pub(crate) fn finished(&self, keys: &[Arc<str>]) -> impl Future<Output = ()> + use<> {
+        self.lock().finished(keys)
     }
 
     /// Resolves when no release is being repeated.
@@ -171,11 +187,7 @@ impl Releases {
         // wait for its release.
         let mut state = self.lock();
         let clean_up = state.take_refused(release.token);
-        let under_way = if clean_up.is_some() {
-            Vec::new()
-        } else {
-            state.begin_release(&keys)
-        };
+        let under_way = clean_up.is_none().then(|| state.begin_release(&keys));
         let acquiring = state.acquiring.remove(&release.token);
         drop(state);
 
@@ -315,3 +327,32 @@ const MAX_SENDING: usize = 16;
 /// How many refused acquires are remembered until their deletes come. The deletes of others cost a
 /// write.
 const MAX_REFUSED: usize = 1_024;
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn call_waits_for_earlier_releases_and_not_for_later_ones() {
+        let keys: [Arc<str>; 2] = ["a".into(), "b".into()];
+        let mut state = State::default();
+
+        let of_both = state.begin_release(&keys);
+        let of_second = state.begin_release(&keys[1..]);
+        let mut finished = pin!(state.finished(&keys));
+        let later = state.begin_release(&keys);
+
+        drop(of_both);
+        state.remove_finished(&keys);
+        assert_eq!(finished.as_mut().now_or_never(), None);
+
+        drop(of_second);
+        assert_eq!(finished.now_or_never(), Some(()));
+
+        drop(later);
+        state.remove_finished(&keys);
+        assert!(state.under_way.is_empty());
+    }
+}
