@@ -1,6 +1,7 @@
 //! Tests of the subcommands that inspect the nodes, and of the servers in `docs/operations/servers.md`.
 
 mod check;
+mod connections;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod failover;

@@ -9,6 +9,7 @@ use redlock_tests::harness::{
 };
 use serde_json::Value;
 
+use super::connections::count_connections;
 use crate::support::{Finished, subcommand};
 
 #[test]
@@ -48,17 +49,19 @@ fn balancer_of_two_servers_is_an_error() {
 }
 
 #[test]
-fn search_needs_room_for_only_four_connections() {
-    if !may_own_servers() {
+fn search_has_at_most_four_connections_open() {
+    let Some(servers) = own_servers(1) else {
         return;
-    }
-    let server = Server::builder().direct().arg("--maxclients", "4").start();
+    };
 
     for _ in 0..5 {
-        assert_no_error(&server.url());
-    }
+        let counts = count_connections(servers[0].address(), |address| {
+            assert_no_error(&format!("redis://{address}"));
+        });
 
-    assert_eq!(server.info("rejected_connections").unwrap(), "0");
+        assert!(counts.total >= 10, "the search has not run: {counts:?}");
+        assert!(counts.most_open <= 4, "{counts:?}");
+    }
 }
 
 #[test]
