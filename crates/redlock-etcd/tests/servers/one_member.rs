@@ -76,8 +76,9 @@ async fn fencing_by_clock_is_refused() {
     ));
 }
 
+/// Runs alone, because `check_transport` gives 100 concurrent commands only 2 s.
 #[tokio::test]
-async fn transport_conforms() {
+async fn serial_transport_conforms() {
     let servers = EtcdCluster::start(1);
     let runtime = Tokio::default();
     let transport = node(&servers).transport(&runtime).unwrap();

@@ -10,8 +10,9 @@ use super::{end_tokens, locker, with_password};
 use crate::relay::{DENIED, GrpcRelay, OLD_TOKEN};
 use crate::{HOUR, eventually, node, patient};
 
+/// Runs alone, because `check_transport` gives 100 concurrent commands only 2 s.
 #[tokio::test(flavor = "multi_thread")]
-async fn documented_rights_are_sufficient() {
+async fn serial_documented_rights_are_sufficient() {
     let (servers, runtime) = (with_password(1), Tokio::default());
     let node = node(&servers).user("locker", "secret");
     let [holder, waiter] = [(); 2].map(|()| locker(node.clone(), patient().retry_delay(HOUR)));

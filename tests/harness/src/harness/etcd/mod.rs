@@ -15,6 +15,7 @@ pub use self::proxy::EtcdProxy;
 use super::server::tail;
 use super::util::clock::{HANG_LIMIT, Stopwatch, wait_until};
 use super::util::ports::{ATTEMPTS, free_port};
+use super::util::serial::wait_for_turn;
 
 /// The members of an etcd cluster, on loopback ports and in temporary directories of their own.
 ///
@@ -58,6 +59,8 @@ impl EtcdBuilder {
     #[track_caller]
     pub fn start(self, count: usize) -> EtcdCluster {
         program::assert_usable();
+        wait_for_turn();
+
         for _ in 0..ATTEMPTS {
             let cluster = EtcdCluster::prepare(count, self.clone());
             for member in &cluster.members {
