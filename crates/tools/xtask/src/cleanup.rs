@@ -1,7 +1,7 @@
 //! Cleans up when this program ends, also by Ctrl-C or `SIGKILL`.
 //!
 //! A shell script reads from a pipe that only this process writes to. When the pipe closes, the script ends the child
-//! processes that are still running, and removes temporary folders.
+//! processes that are still running, with their children, and removes temporary folders.
 
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -22,7 +22,8 @@ while IFS= read -r line; do
     'folder '*) set -- "$@" "$value" ;;
   esac
 done
-for pid in $running; do kill "$pid"; done
+# cargo does not forward SIGTERM. A test program that hangs would stay, and keep our output open.
+for pid in $running; do kill "$pid" $(pgrep -P "$pid"); done
 # The servers of tests end by themselves, and may write files until then.
 for _ in 1 2 3 4 5 6 7 8 9 10; do
   rm -rf "$@"
@@ -97,6 +98,7 @@ fn start() -> io::Result<Child> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read as _;
     use std::os::unix::process::ExitStatusExt as _;
 
     use super::*;
@@ -123,5 +125,30 @@ mod tests {
             .each_mut()
             .map(|sleeper| sleeper.wait().unwrap().signal());
         assert_eq!(signals, [Some(15), Some(9), Some(15)]);
+    }
+
+    #[test]
+    fn child_of_a_process_ends_with_it() {
+        // As cargo does, the shell waits for its child, and forwards no signal.
+        let mut shell = Command::new("sh");
+        shell.args(["-c", "cat; true"]);
+        shell.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut shell = shell.spawn().unwrap();
+        let mut to_child = shell.stdin.take().unwrap();
+        let mut from_child = shell.stdout.take().unwrap();
+
+        // The echo shows that the child has started.
+        writeln!(to_child).unwrap();
+        from_child.read_exact(&mut [0]).unwrap();
+
+        let mut script = start().unwrap();
+        writeln!(script.stdin.take().unwrap(), "started {}", shell.id()).unwrap();
+        script.wait().unwrap();
+        shell.wait().unwrap();
+
+        // This fails if the child has closed the pipe already.
+        let _ = write!(to_child, "still running");
+        drop(to_child);
+        assert_eq!(io::read_to_string(from_child).unwrap(), "");
     }
 }
