@@ -13,7 +13,7 @@ use std::sync::Once;
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose, date_time_ymd,
+    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
 use redis::cmd;
 
@@ -46,7 +46,7 @@ impl Authority {
             KeyUsagePurpose::KeyCertSign,
             KeyUsagePurpose::DigitalSignature,
         ];
-        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+        Self(CertifiedIssuer::self_signed(params, new_key()).unwrap())
     }
 
     /// Its certificate, in PEM.
@@ -72,7 +72,7 @@ impl Authority {
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
         change(&mut params);
-        let key = KeyPair::generate().unwrap();
+        let key = new_key();
         let certificate = params.signed_by(&key, &self.0).unwrap();
         Identity {
             certificate: certificate.pem(),
@@ -85,6 +85,12 @@ impl Default for Authority {
     fn default() -> Self {
         Self::new()
     }
+}
+
+/// Generates a key on P-256. With rcgen's default, P-384, handshakes take most of the processor
+/// time of a drill, and time out on a busy machine.
+fn new_key() -> KeyPair {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap()
 }
 
 /// A server with a second port for TLS.
