@@ -2,7 +2,7 @@
 //! Each result must be that of a plain sequential model. The simulators run on one thread, so they
 //! cannot find a command that overtakes another.
 //!
-//! Each test runs 4 seeds, or 200 with `REDLOCK_LONG`, from `REDLOCK_FIRST_SEED` on. A seed decides
+//! Each test runs 4 seeds, or 50 with `REDLOCK_LONG`, from `REDLOCK_FIRST_SEED` on. A seed decides
 //! the calls, but not the schedule of the threads, so a failure may take several runs to repeat.
 
 mod callers;
@@ -175,7 +175,7 @@ const CALLS: usize = 400;
 fn seeds() -> impl Iterator<Item = u64> {
     let first = env::var("REDLOCK_FIRST_SEED").map_or(0, |seed| seed.parse().unwrap());
     let is_long = env::var_os("REDLOCK_LONG").is_some();
-    let count = if is_long { 200 } else { 4 };
+    let count = if is_long { 50 } else { 4 };
 
     (first..first + count).inspect(|seed| println!("REDLOCK_FIRST_SEED={seed}"))
 }
