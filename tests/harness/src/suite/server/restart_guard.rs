@@ -42,8 +42,9 @@ async fn lose_keys_in_time<R: Adapter>(guarded: bool) {
     panic!("the machine is too slow for this test: the servers were not found again within 30 s");
 }
 
-/// `false` if the machine was too slow: the servers had left quarantine too early, or the first lease had expired.
+/// `false` if the machine was too slow: a server had already left quarantine, or the first lease had expired.
 async fn lose_keys<R: Adapter>(guarded: bool, ttl: Duration) -> bool {
+    let since_start = Stopwatch::start();
     let servers = [Server::start(), Server::start(), Server::start()];
     let relay = Relay::start(servers[2].address());
     let nodes = || [servers[0].url(), servers[1].url(), relay.url()];
@@ -55,17 +56,23 @@ async fn lose_keys<R: Adapter>(guarded: bool, ttl: Duration) -> bool {
     let key = key("forgotten");
 
     if guarded {
+        let guard = ttl + ttl / 10;
+
         // New servers are in quarantine, because they may have lost keys.
-        let Err(young) = a.lock(key.clone()).try_acquire().await else {
+        let young = a.lock(key.clone()).try_acquire().await;
+        let all_are_quarantined = young.as_ref().is_err_and(|error| quarantined(error) == 3);
+        if !all_are_quarantined {
+            // On a slow machine, the first server leaves quarantine while the others start.
+            assert!(since_start.elapsed() >= guard, "{young:?}");
             return false;
-        };
-        assert_eq!(quarantined(&young), 3, "{young}");
+        }
+
         // Client B must know the servers before their restart too.
         if b.lock(key.clone()).try_acquire().await.is_ok() {
             return false;
         }
         // After the guard's time all three servers vote for both clients.
-        sleep::<R>(ttl + ttl / 10 + ms(50)).await;
+        sleep::<R>(guard + ms(50)).await;
     }
     relay.refuse(true);
     relay.reset_all();
