@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn name_of_a_group_selects_no_row_of_overload() {
-        let row = "2 times the capacity, etcd, one member";
+        let row = "10 times the capacity, etcd, one member";
 
         let group = parse("--only etcd").unwrap();
         assert!(group.wants(Group::Etcd, "etcd", false));

@@ -43,7 +43,7 @@ impl Deployment {
     }
 
     /// Puts each of these servers behind a narrow link.
-    pub(super) fn behind_links(servers: Arc<[Server]>) -> Self {
+    fn behind_links(servers: Arc<[Server]>) -> Self {
         let urls = servers.iter().map(|it| link(it.address()).url());
         Self::new(Target::Urls(urls.collect()), servers)
     }

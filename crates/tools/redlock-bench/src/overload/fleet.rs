@@ -10,7 +10,7 @@ use super::deployment::Deployment;
 use super::pod::Work;
 use super::servers::Traffic;
 use super::service::Service;
-use super::{ORDINARY_RATE, PATIENCE, Start};
+use super::{PATIENCE, Start};
 use crate::failure::Failure;
 use crate::plots::fleet::draw;
 use crate::plots::svg;
@@ -295,6 +295,9 @@ const STALL: Fleet = Fleet {
     event: Event::Stall,
     seconds: 3,
 };
+
+/// Requests a second: under half of what the narrow link takes.
+const ORDINARY_RATE: f64 = 300.0;
 
 /// The seconds of ordinary load before an event.
 const WARM_UP: usize = 3;

@@ -10,10 +10,7 @@ mod service;
 
 use std::env::current_exe;
 use std::process::Command;
-use std::sync::Arc;
 use std::time::Duration;
-
-use redlock_tests::harness::Server;
 
 use self::deployment::Deployment;
 use self::fleet::Fleet;
@@ -31,8 +28,6 @@ pub(crate) const ROLE: &str = "overload-row";
 type Start = fn() -> Result<Deployment, Failure>;
 
 enum Row {
-    /// An event interrupts the ordinary load of this many managers.
-    Recovery(Event, Work, usize),
     /// This multiple of the capacity is offered for a minute.
     Sustained(Start, Work, f64),
     Burst {
@@ -44,14 +39,6 @@ enum Row {
     Plot,
     Fleet(Fleet),
     FleetPlot,
-}
-
-#[derive(Clone, Copy)]
-enum Event {
-    /// Twice the capacity is offered for 5 s.
-    Peak,
-    /// The server is frozen for 3 s.
-    Stall,
 }
 
 pub(crate) fn run(options: &Options) -> Result<(), Failure> {
@@ -80,7 +67,6 @@ pub(crate) fn main(arguments: &[String]) -> Result<(), Failure> {
         .build()?;
     let figures = runtime.block_on(async {
         match row {
-            Row::Recovery(event, work, managers) => recovery(event, work, managers).await,
             Row::Sustained(start, work, load) => sustained(start, work, load).await,
             Row::Burst {
                 start,
@@ -102,24 +88,16 @@ pub(crate) fn main(arguments: &[String]) -> Result<(), Failure> {
 fn rows() -> Vec<(String, Row)> {
     let mut rows = vec![("served against offered".to_owned(), Row::Plot)];
 
-    for (event_name, event) in [("peak", Event::Peak), ("stall", Event::Stall)] {
-        for (call, work) in [
-            ("run", Work::Run),
-            ("run_within", Work::RunWithin(PATIENCE)),
-        ] {
-            for managers in [1, 4, 32] {
-                let name = format!("recovery, {event_name}, {call}, managers: {managers}");
-                rows.push((name, Row::Recovery(event, work, managers)));
-            }
-        }
+    for (name, start, work) in SUSTAINED {
+        let name = format!("10 times the capacity, {name}");
+        rows.push((name, Row::Sustained(start, work, 10.0)));
     }
 
-    for (name, start, work) in SUSTAINED {
-        for load in [2.0, 10.0] {
-            let name = format!("{load} times the capacity, {name}");
-            rows.push((name, Row::Sustained(start, work, load)));
-        }
-    }
+    // Ten times the capacity of this server saturates the client, which hides what the disk costs.
+    rows.push((
+        "2 times the capacity, server's disk".to_owned(),
+        Row::Sustained(Deployment::slow_disk, Work::Run, 2.0),
+    ));
 
     let places: [(&str, Start, usize); 4] = [
         ("near", Deployment::unlimited, 1),
@@ -151,39 +129,6 @@ fn rows() -> Vec<(String, Row)> {
     rows.push(("fleet, served over time".to_owned(), Row::FleetPlot));
 
     rows
-}
-
-async fn recovery(event: Event, work: Work, managers: usize) -> Result<String, Failure> {
-    let servers: Arc<[Server]> = [Server::start()].into();
-    let deployment = Deployment::behind_links(Arc::clone(&servers));
-    let service = Service::start(&deployment, work, managers).await?;
-    let leader = service.hold(1, Duration::ZERO).await?;
-    service.offer(ORDINARY_RATE, 6).await?;
-
-    let during = match event {
-        Event::Peak => service.offer(1_400.0, 5).await?,
-        Event::Stall => {
-            servers[0].freeze();
-            let during = service.offer(ORDINARY_RATE, 3).await?;
-            servers[0].thaw();
-            during
-        }
-    };
-
-    // This outlasts the ttl of the leader.
-    let mut recovered_after = 0;
-    for second in 1..=30 {
-        if service.offer(ORDINARY_RATE, 1).await?.rate < 0.9 * ORDINARY_RATE {
-            recovered_after = second;
-        }
-    }
-
-    Ok(format!(
-        "{:.0}/s during it, down for {:.1?}; below the ordinary rate until {recovered_after} of 30 s after it; leader holds: {}",
-        during.rate,
-        during.down,
-        leader[0](),
-    ))
 }
 
 async fn sustained(start: Start, work: Work, load: f64) -> Result<String, Failure> {
@@ -265,9 +210,6 @@ const SUSTAINED: [(&str, Start, Work); 15] = [
     ("server's disk", Deployment::slow_disk, Work::Run),
     ("client's processor", Deployment::unlimited, Work::Compute),
 ];
-
-/// Requests a second: under half of what the narrow link takes.
-const ORDINARY_RATE: f64 = 300.0;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 const MINUTE: Duration = Duration::from_secs(60);
