@@ -59,12 +59,11 @@ pub fn reply_bytes(data: &[u8]) {
             ErrorClass::Other
         };
         let deletes = matches!(intent, Intent::CompareAndDelete { .. });
-        let is_command = (extends || deletes) && syntax == KnownSyntax::Commands;
         let is_other_type = is_reply && oracle::is_other_type(&shape);
-        let first = if is_command && is_other_type {
+        let first = if (extends || deletes) && is_other_type {
             Meaning::No
         } else {
-            oracle::meaning(&shape, &intent, extends && is_command)
+            oracle::meaning(&shape, &intent, extends && syntax == KnownSyntax::Commands)
         };
         let meaning = match first {
             // A reply that is invalid in one syntax may be valid in the next.

@@ -62,12 +62,15 @@ pub(super) fn meaning(shape: &Shape<'_>, intent: &Intent, set: bool) -> Meaning 
     }
 }
 
-/// Returns whether this is an error with which a command that compares refuses a key of another type.
+/// Returns whether this is an error with which a command or a script refuses a key of another type.
 pub(super) fn is_other_type(shape: &Shape<'_>) -> bool {
     match shape {
         Shape::Error(code, _) if code == "WRONGTYPE" => true,
-        Shape::Error(code, text) => {
-            code == "ERR" && text.starts_with("Key should be of string type")
+        Shape::Error(code, text) if code == "ERR" => {
+            // The arguments that a server repeats are not its own words.
+            let text = text.split("with args beginning with").next().unwrap_or("");
+            text.starts_with("Key should be of string type")
+                || text.contains(": WRONGTYPE Operation against")
         }
         _ => false,
     }

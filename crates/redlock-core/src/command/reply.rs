@@ -98,6 +98,23 @@ impl ServerError {
         )
     }
 
+    /// Returns whether a command or a script has found a key of another type. For our own crates,
+    /// and not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_wrong_type(&self) -> bool {
+        match self.code() {
+            "WRONGTYPE" => true,
+            "ERR" => {
+                // Redis 6 and Kvrocks wrap the error of a command within a script.
+                let is_wrapped = self.message.contains(": WRONGTYPE Operation against");
+                let is_of_delex = self.message.starts_with("Key should be of string type");
+                is_wrapped || is_of_delex
+            }
+            _ => false,
+        }
+    }
+
     fn into_fault_of(self, kind: Kind) -> Fault {
         let not_executed = match meaning(&self.code).1 {
             Written::Never => true,
@@ -128,7 +145,8 @@ pub enum Vote {
 /// Interprets the reply to a command with this intent.
 ///
 /// Every reply is accepted. One that is not exactly the intent's yes or no is a fault with unknown
-/// outcome, never a yes.
+/// outcome, never a yes. For an extension or a delete, `WRONGTYPE` is a no too, because a key of
+/// another type does not hold the token.
 ///
 /// ```
 /// use redlock_core::{Intent, Reply, Token, Ttl, Vote, interpret};
@@ -168,7 +186,9 @@ pub(crate) fn interpret_kind(kind: Kind, reply: Result<Reply, Fault>) -> Vote {
         },
     };
 
+    let compares_token = matches!(kind, Kind::CompareAndDelete | Kind::CompareAndPexpire);
     match reply {
+        Ok(Reply::Error(error)) if compares_token && error.is_wrong_type() => Vote::No,
         Ok(Reply::Error(error)) => Vote::Fault(error.into_fault_of(kind)),
         // Kvrocks and Garnet send the status that a script returns as a text.
         Ok(Reply::Text(text)) if kind == Kind::SetNxPx && *text == *b"OK" => Vote::Yes(None),
@@ -276,6 +296,26 @@ mod tests {
                 "{} {reply:?}",
                 intent.name()
             );
+        }
+    }
+
+    #[test]
+    fn key_of_another_type_refuses_only_an_extension_or_a_delete() {
+        let [set, fenced, delete, extend] = intents();
+        for line in [
+            "WRONGTYPE Operation against a key",
+            "ERR Error running script (call to f_39): @user_script:1: WRONGTYPE Operation against a key",
+            "ERR running script (call to f_39): @user_script:1: Invalid argument: WRONGTYPE Operation against a key",
+            "ERR Key should be of string type if conditions are specified",
+        ] {
+            let (code, message) = line.split_once(' ').unwrap();
+            let vote =
+                |intent| interpret(intent, Ok(Reply::Error(ServerError::new(code, message))));
+
+            assert_eq!(vote(&delete), Vote::No, "{line}");
+            assert_eq!(vote(&extend), Vote::No, "{line}");
+            assert!(matches!(vote(&set), Vote::Fault(_)), "{line}");
+            assert!(matches!(vote(&fenced), Vote::Fault(_)), "{line}");
         }
     }
 

@@ -5,22 +5,8 @@
 //! of its commands. The scripts use only the keys that they are given.
 //!
 //! A key of another type, such as the hash of another library's lock, does not hold the token.
-
-/// Reads a lock into `value`. If the key has another type, `value` is a table, which equals no
-/// token. After any other error the `GET` is repeated, so that the script fails with that error.
-macro_rules! read_lock {
-    ($key:literal) => {
-        concat!(
-            "local value = redis.pcall('GET', ",
-            $key,
-            ")\n",
-            "if type(value) == 'table' and not string.find(tostring(value.err), 'WRONGTYPE') then ",
-            "redis.call('GET', ",
-            $key,
-            ") end\n"
-        )
-    };
-}
+//! [`COMPARE_AND_DELETE`] and [`COMPARE_AND_PEXPIRE`] fail with `WRONGTYPE` for it, and
+//! [`interpret`](crate::interpret) counts that as a refusal.
 
 /// Reads the counter at the last key into `counter`, and `ARGV[3]` into `number`.
 macro_rules! read_counter {
@@ -101,23 +87,17 @@ return number
 
 /// Deletes the lock if it holds the token. `KEYS[1]` lock, `ARGV[1]` token. The reply is 1 if the
 /// key was deleted, otherwise 0.
-pub const COMPARE_AND_DELETE: &str = concat!(
-    read_lock!("KEYS[1]"),
-    "\
-if value == ARGV[1] then return redis.call('DEL', KEYS[1]) end
+pub const COMPARE_AND_DELETE: &str = "\
+if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end
 return 0
-"
-);
+";
 
 /// Sets the ttl of the lock if it holds the token. `KEYS[1]` lock, `ARGV[1]` token, `ARGV[2]` ttl
 /// in milliseconds. The reply is 1 if the ttl was set, otherwise 0.
-pub const COMPARE_AND_PEXPIRE: &str = concat!(
-    read_lock!("KEYS[1]"),
-    "\
-if value == ARGV[1] then return redis.call('PEXPIRE', KEYS[1], ARGV[2]) end
+pub const COMPARE_AND_PEXPIRE: &str = "\
+if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('PEXPIRE', KEYS[1], ARGV[2]) end
 return 0
-"
-);
+";
 
 /// Sets all keys if all are free. `KEYS` locks, `ARGV[1]` token, `ARGV[2]` ttl in milliseconds.
 ///
@@ -154,33 +134,27 @@ return number
 ///
 /// A value of another type is a key that does not hold the token. So it does not keep the others
 /// from being deleted.
-pub const COMPARE_AND_DELETE_ALL: &str = concat!(
-    "\
+pub const COMPARE_AND_DELETE_ALL: &str = "\
 local all = 1
 for _, key in ipairs(KEYS) do
-",
-    read_lock!("key"),
-    "  if value == ARGV[1] then redis.call('DEL', key) else all = 0 end
+  if redis.pcall('GET', key) == ARGV[1] then redis.call('DEL', key) else all = 0 end
 end
 return all
-"
-);
+";
 
 /// Sets the ttl of all keys if all hold the token. `KEYS` locks, `ARGV[1]` token, `ARGV[2]` ttl in
 /// milliseconds. The reply is 1 if the ttls were set, otherwise 0.
 ///
 /// It checks each `PEXPIRE`, because on Kvrocks a key can expire while a script runs.
-pub const COMPARE_AND_PEXPIRE_ALL: &str = concat!(
-    "for _, key in ipairs(KEYS) do\n",
-    read_lock!("key"),
-    "  if value ~= ARGV[1] then return 0 end
+pub const COMPARE_AND_PEXPIRE_ALL: &str = "\
+for _, key in ipairs(KEYS) do
+  if redis.pcall('GET', key) ~= ARGV[1] then return 0 end
 end
 for _, key in ipairs(KEYS) do
   if redis.call('PEXPIRE', key, ARGV[2]) ~= 1 then return 0 end
 end
 return 1
-"
-);
+";
 
 /// Gives each key that holds the token another value and a new ttl: see
 /// [`DelayedRelease`](crate::DelayedRelease). `KEYS` one or more locks, `ARGV[1]` token, `ARGV[2]`
@@ -189,13 +163,11 @@ return 1
 /// The reply is 1 if all keys hold the replacement afterwards, otherwise 0. A key that held it
 /// before keeps its ttl, so the script can be repeated. `PEXPIRE` comes first because a server that
 /// is out of memory refuses `SET` as the first write of a script.
-pub const DELAYED_RELEASE: &str = concat!(
-    "\
+pub const DELAYED_RELEASE: &str = "\
 local all = 1
 for _, key in ipairs(KEYS) do
-",
-    read_lock!("key"),
-    "  if value == ARGV[1] then
+  local value = redis.pcall('GET', key)
+  if value == ARGV[1] then
     redis.call('PEXPIRE', key, ARGV[2])
     redis.call('SET', key, ARGV[3], 'PX', ARGV[2])
   elseif value ~= ARGV[3] then
@@ -203,8 +175,7 @@ for _, key in ipairs(KEYS) do
   end
 end
 return all
-"
-);
+";
 
 /// Raises the fencing counter to at least a number, if all keys hold the token. Keys and arguments
 /// are those of [`FENCED_ACQUIRE_ALL`]; the ttl is not used. The reply is 1 if all keys hold the
@@ -213,9 +184,9 @@ return all
 /// It writes also if the counter is large enough, so that a `WAIT` behind it covers the number.
 #[doc(hidden)]
 pub const RAISE_COUNTER: &str = concat!(
-    "for i = 1, #KEYS - 1 do\n",
-    read_lock!("KEYS[i]"),
-    "  if value ~= ARGV[1] then return 0 end
+    "\
+for i = 1, #KEYS - 1 do
+  if redis.pcall('GET', KEYS[i]) ~= ARGV[1] then return 0 end
 end
 ",
     read_counter!(),
@@ -229,20 +200,18 @@ return 1
 /// Sets the lock if its value begins with the token of a ticket. `KEYS[1]` lock, `ARGV[1]` new
 /// token, `ARGV[2]` ttl in milliseconds, `ARGV[3]` token of the ticket. The reply is `OK` or nil.
 #[doc(hidden)]
-pub const TAKE_OVER: &str = concat!(
-    read_lock!("KEYS[1]"),
-    "\
+pub const TAKE_OVER: &str = "\
+local value = redis.pcall('GET', KEYS[1])
 if type(value) ~= 'string' or string.sub(value, 1, 40) ~= ARGV[3] then return false end
 return redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
-"
-);
+";
 
 /// Does what [`FENCED_ACQUIRE_WITH_PROPOSAL`] does, if the value of the lock begins with `ARGV[4]`,
 /// the token of a ticket.
 #[doc(hidden)]
 pub const FENCED_TAKE_OVER: &str = concat!(
-    read_lock!("KEYS[1]"),
     "\
+local value = redis.pcall('GET', KEYS[1])
 if type(value) ~= 'string' or string.sub(value, 1, 40) ~= ARGV[4] then return 0 end
 ",
     raise_counter!(),
@@ -251,3 +220,23 @@ redis.call('PSETEX', KEYS[1], ARGV[2], ARGV[1])
 return number
 "
 );
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A new connection sends these as text. With 140 bytes more in each, a fleet of short-lived
+    /// processes does not recover from a stall: `cargo xtask bench --only "stall, redlock run"`.
+    #[test]
+    fn scripts_that_release_and_extend_are_short() {
+        for (script, max_bytes) in [
+            (COMPARE_AND_DELETE, 100),
+            (COMPARE_AND_PEXPIRE, 110),
+            (COMPARE_AND_DELETE_ALL, 150),
+            (COMPARE_AND_PEXPIRE_ALL, 210),
+            (DELAYED_RELEASE, 280),
+        ] {
+            assert!(script.len() <= max_bytes, "{}: {script}", script.len());
+        }
+    }
+}

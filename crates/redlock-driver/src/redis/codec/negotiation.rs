@@ -143,14 +143,13 @@ impl SyntaxNegotiation {
         may_resend: impl FnOnce() -> bool,
         mut reply: Result<Reply, Fault>,
     ) -> Next {
-        // The commands that compare reply differently from the scripts that they replace.
-        if let NegotiationStep::Send(syntax) | NegotiationStep::DeleteFirst(syntax) = self.step {
-            if syntax == Syntax::SetIfEq {
-                reply = reply.map(reply::of_set_if_equal);
-            }
-            if matches!(syntax, Syntax::DelIfEq | Syntax::DelEx | Syntax::SetIfEq) {
-                reply = reply.map(reply::other_type_as_no);
-            }
+        if self.step == NegotiationStep::Send(Syntax::SetIfEq) {
+            reply = reply.map(reply::of_set_if_equal);
+        }
+        // Some servers report a key of another type with a plain `ERR`, which would count as a
+        // rejection of the syntax.
+        if matches!(reply, Ok(Reply::Error(_))) && self.compares_token(request) {
+            reply = reply.map(reply::other_type_as_no);
         }
 
         match self.step {
@@ -164,6 +163,18 @@ impl SyntaxNegotiation {
             }
             NegotiationStep::AskDelIfEq => self.on_delifeq_reply(capabilities, request, reply),
             NegotiationStep::Role => self.on_role_reply(request, reply),
+        }
+    }
+
+    /// Returns whether what was sent last compares the value of a lock with the token.
+    fn compares_token(&self, request: &Request) -> bool {
+        match self.step {
+            NegotiationStep::Send(_) => {
+                let follows_acquire = matches!(request.role, Role::Extend | Role::Release);
+                follows_acquire && !request.description.is_of_queue()
+            }
+            NegotiationStep::DeleteFirst(_) => true,
+            NegotiationStep::AskDelIfEq | NegotiationStep::Role => false,
         }
     }
 

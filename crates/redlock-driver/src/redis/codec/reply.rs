@@ -27,20 +27,13 @@ pub(crate) fn of_set_if_equal(reply: Reply) -> Reply {
     }
 }
 
-/// Converts the error with which a command that compares refuses a key of another type. Such a key
-/// does not hold the token, so the script that the command replaces replies 0.
+/// Converts the error for a key of another type to 0, because such a key does not hold the token.
+#[inline]
 pub(crate) fn other_type_as_no(reply: Reply) -> Reply {
-    let Reply::Error(error) = &reply else {
-        return reply;
-    };
-
-    let is_other_type = match error.code() {
-        "WRONGTYPE" => true,
-        // `DELEX` has an error of its own for that.
-        "ERR" => error.message().starts_with("Key should be of string type"),
-        _ => false,
-    };
-    if is_other_type { Reply::Int(0) } else { reply }
+    match reply {
+        Reply::Error(error) if error.is_wrong_type() => Reply::Int(0),
+        reply => reply,
+    }
 }
 
 /// Converts a server's error, without the arguments that some servers repeat in it: one of them is
@@ -312,7 +305,7 @@ mod tests {
             b"#t\r\n",
             b"*1\r\n+OK\r\n",
             b",1\r\n",
-            b"-WRONGTYPE not a string\r\n",
+            b"-OOM command not allowed\r\n",
             b"-ERR\r\n",
         ];
         for bytes in others {

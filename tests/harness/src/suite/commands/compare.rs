@@ -213,22 +213,24 @@ pub async fn script_that_may_not_read_its_key_is_an_error_and_no_loss<R: Adapter
     let url = format!("redis://locker:hunter2@{}/", servers[0].address());
     let manager: Manager<R> = Manager::single(url, config()).unwrap();
 
-    for lock in [manager.lock("one"), manager.lock_all(["a", "b"])] {
-        let lease = lock.acquire().await.unwrap();
-        // Valkey could extend with `SET ... IFEQ` instead. Several keys are set with `PSETEX`.
-        set_user(&["-set"]);
+    let lease = manager.lock("one").acquire().await.unwrap();
+    let several = manager.lock_all(["a", "b"]).acquire().await.unwrap();
+    // Valkey could extend with `SET ... IFEQ` instead.
+    set_user(&["-set"]);
 
-        let extended = lease.extend(ms(20_000)).await;
-        assert!(
-            matches!(extended, Err(Error::NotExtended(_))),
-            "{extended:?}"
-        );
-        let released = lease.release().await;
-        assert!(
-            matches!(released, Err(Error::NotReleased(_))),
-            "{released:?}"
-        );
-    }
+    let extended = lease.extend(ms(20_000)).await;
+    assert!(
+        matches!(extended, Err(Error::NotExtended(_))),
+        "{extended:?}"
+    );
+    let released = lease.release().await;
+    assert!(
+        matches!(released, Err(Error::NotReleased(_))),
+        "{released:?}"
+    );
+
+    // The scripts for several keys take each key that they cannot read for another client's.
+    assert_eq!(several.extend(ms(20_000)).await, Err(REFUSED));
 }
 
 const REFUSED: Error = Error::LockLost(LockLost {

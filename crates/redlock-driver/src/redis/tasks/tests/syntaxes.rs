@@ -401,12 +401,15 @@ async fn server_state_does_not_reject_a_syntax() {
     }
 }
 
-/// A script replies 0 for such a key by itself.
 #[tokio::test(start_paused = true)]
-async fn key_of_another_type_is_not_ours_for_the_commands_that_compare() {
+async fn key_of_another_type_is_not_ours_in_any_syntax() {
     let wrong_type = "WRONGTYPE Operation against a key holding the wrong kind of value";
     let of_delex = "ERR Key should be of string type if conditions are specified";
+    let of_kvrocks = "ERR running script (call to f_39): @user_script:1: Invalid argument: WRONGTYPE Operation against a key";
     for (takes, command, line) in [
+        (OLD, delete(1, 1_000), wrong_type),
+        (OLD, extend(1, 1_000), wrong_type),
+        (OLD, delete(1, 1_000), of_kvrocks),
         (VALKEY_9.without_scripts(), delete(1, 1_000), wrong_type),
         (VALKEY_9.without_scripts(), extend(1, 1_000), wrong_type),
         (REDIS_8_4.without_scripts(), delete(1, 1_000), of_delex),
