@@ -102,7 +102,7 @@ macro_rules! suite {
                 keys_of_other_clients_are_neither_extended_nor_deleted,
                 lease_is_lost_if_its_key_has_another_type,
                 dropped_lease_is_gone_although_the_server_has_lost_its_scripts,
-                script_that_may_not_read_its_key_is_an_error_and_no_loss,
+                forbidden_get_is_an_error_for_one_key_and_a_loss_for_several,
                 #[ignore = "slow"] concurrent_releases_get_their_own_results,
                 leases_are_extended_at_the_memory_limit,
                 commands_match_the_server,

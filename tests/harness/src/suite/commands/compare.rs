@@ -197,8 +197,8 @@ pub async fn dropped_lease_is_gone_although_the_server_has_lost_its_scripts<R: A
     }
 }
 
-/// The key may still be ours, so the result is unknown.
-pub async fn script_that_may_not_read_its_key_is_an_error_and_no_loss<R: Adapter>() {
+/// A single key may still be ours, so its result is unknown.
+pub async fn forbidden_get_is_an_error_for_one_key_and_a_loss_for_several<R: Adapter>() {
     crate::needs!(Users);
     let Some(servers) = own_servers(1) else {
         return;
