@@ -6,7 +6,6 @@
     reason = "a test fails by panicking"
 )]
 
-use redlock_tokio::claims::{self, Claims};
 use redlock_tokio::topology::Trial;
 use redlock_tokio::{Config, ConfigError, Error, Locks, Manager, MemoryServer, Tokio};
 
@@ -65,12 +64,6 @@ async fn name_in_any_other_call_has_the_same_limit() {
     let trial = Trial::default().key_prefix(long);
     let limit = manager.config().operation_timeout();
     assert_too_long(manager.verify_with(limit, &trial).await);
-
-    let refused = Claims::new(&manager, long).unwrap_err();
-    let claims::Error::Lease(error) = refused else {
-        panic!("{refused}");
-    };
-    assert_too_long::<()>(Err(error));
 }
 
 #[tokio::test(start_paused = true)]
@@ -78,9 +71,4 @@ async fn longest_name_works_in_other_calls() {
     let manager = manager();
     let longest = &*name("a", LIMIT);
     assert_eq!(manager.holder(longest).await, Ok(None));
-
-    let queue = Claims::new(&manager, longest).unwrap();
-    queue.add("item", "").await.unwrap();
-    let claim = queue.try_claim().await.unwrap().unwrap();
-    claim.complete().await.unwrap();
 }

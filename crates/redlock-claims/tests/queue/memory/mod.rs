@@ -4,6 +4,7 @@ mod crashes;
 mod differential;
 mod expiry;
 mod imports;
+mod long_names;
 
 use std::time::Duration;
 
