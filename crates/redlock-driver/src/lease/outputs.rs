@@ -17,7 +17,7 @@ use super::observe::overload::is_overload;
 use super::observe::{lag, log};
 use super::parts::commands::LeaseCommand;
 use super::parts::completions::{Notification, Operation};
-use super::state::LockedLease;
+use super::state::{DriveState, LockedLease};
 use super::wait_task;
 use super::window::WindowWaiter;
 use crate::node::Node;
@@ -86,7 +86,7 @@ impl<R: Runtime> LeaseInner<R> {
 
         let mut wakes = Wakes::default();
         if state.machine().has_output() {
-            state.set_driven(true);
+            state.set_drive_state(DriveState::Sending);
             let on_panic = OnDrop::new(|| self.stop_driving());
 
             let mut has_next_caller = None;
@@ -98,7 +98,7 @@ impl<R: Runtime> LeaseInner<R> {
                 };
             }
 
-            state.set_driven(false);
+            state.set_drive_state(DriveState::Idle);
             on_panic.disarm();
         }
 
@@ -110,7 +110,7 @@ impl<R: Runtime> LeaseInner<R> {
     fn stop_driving(&self) {
         // If this thread still holds the lock, `lock` would deadlock.
         if let Some(mut state) = self.try_lock() {
-            state.set_driven(false);
+            state.set_drive_state(DriveState::Idle);
         }
     }
 
@@ -218,6 +218,10 @@ impl<R: Runtime> LeaseInner<R> {
         }
         let scope = state.log_scope().cloned();
         let lag = lag::before_loss(state.machine(), event);
+
+        // A caller that is woken often runs before this thread goes on. If all deletes are sent,
+        // its next call need not wait for this thread.
+        state.set_drive_state(DriveState::Reporting);
         drop(state);
 
         // This wakes the callers whose time is over, and that share the result of this acquire.
@@ -232,7 +236,9 @@ impl<R: Runtime> LeaseInner<R> {
             wakes.send(notification);
         }
 
-        self.lock()
+        let mut state = self.lock();
+        state.set_drive_state(DriveState::Sending);
+        state
     }
 
     /// Settles the lease if nothing is left to do. Otherwise sets the next deadline, asks the timer

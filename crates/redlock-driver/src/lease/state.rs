@@ -67,13 +67,23 @@ pub(super) struct LockedLease {
     unsent_id: Option<UnsentId>,
     /// The time of the last input.
     now: Instant,
-    /// A thread is carrying out the outputs of the machine. It checks for more before it stops.
-    is_driven: bool,
+    drive_state: DriveState,
     /// A caller has the lease, and may have begun its work. Otherwise `hold_at_least` does not
     /// apply.
     is_in_use: bool,
     /// Nothing is left to do for the lease, or its manager is closed.
     is_settled: bool,
+}
+
+/// Tells whether a thread is carrying out the outputs of the machine. Such a thread checks for more
+/// before it stops.
+#[derive(Clone, Copy)]
+pub(super) enum DriveState {
+    Idle,
+    /// The thread may have taken a command from the machine that its node does not have yet.
+    Sending,
+    /// The thread logs an event or wakes a caller, and has no command.
+    Reporting,
 }
 
 /// What is to be done outside the lock after an event.
@@ -148,7 +158,7 @@ impl LockedLease {
             inbox: WaitInbox::new(start),
             unsent_id: None,
             now: Instant::EPOCH,
-            is_driven: false,
+            drive_state: DriveState::Idle,
             is_in_use: false,
             is_settled: false,
         }
@@ -199,11 +209,11 @@ impl LockedLease {
     }
 
     pub(super) const fn is_driven(&self) -> bool {
-        self.is_driven
+        !matches!(self.drive_state, DriveState::Idle)
     }
 
-    pub(super) const fn set_driven(&mut self, is_driven: bool) {
-        self.is_driven = is_driven;
+    pub(super) const fn set_drive_state(&mut self, drive_state: DriveState) {
+        self.drive_state = drive_state;
     }
 
     pub(super) const fn set_in_use(&mut self, is_in_use: bool) {
@@ -707,8 +717,13 @@ impl LockedLease {
 
     /// Returns whether another thread, or a task of the runtime, may have commands left to send.
     #[inline]
-    pub(super) const fn has_unsent_commands(&self) -> bool {
-        self.is_driven || self.commands.has_unsent()
+    pub(super) fn has_unsent_commands(&self) -> bool {
+        let thread_has_commands = match self.drive_state {
+            DriveState::Idle => false,
+            DriveState::Sending => true,
+            DriveState::Reporting => self.machine.has_output(),
+        };
+        thread_has_commands || self.commands.has_unsent()
     }
 
     /// Lets later calls of the manager wait, if the deletes of this ended lease are not all sent.
@@ -721,7 +736,7 @@ impl LockedLease {
 
     /// Takes the id under which the lease is listed, once its deletes are sent.
     #[inline]
-    pub(super) const fn take_unsent_id_if_done(&mut self) -> Option<UnsentId> {
+    pub(super) fn take_unsent_id_if_done(&mut self) -> Option<UnsentId> {
         if self.has_unsent_commands() {
             None
         } else {
