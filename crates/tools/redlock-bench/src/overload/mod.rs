@@ -15,7 +15,7 @@ use std::time::Duration;
 use self::deployment::Deployment;
 use self::fleet::Fleet;
 use self::pod::{MAX_THREADS, Work};
-use self::service::Service;
+use self::service::{Collapse, Service};
 use crate::failure::Failure;
 use crate::options::{Group, Options};
 use crate::plots::overload::{Served, draw};
@@ -65,7 +65,7 @@ pub(crate) fn main(arguments: &[String]) -> Result<(), Failure> {
         .max_blocking_threads(MAX_THREADS)
         .enable_all()
         .build()?;
-    let figures = runtime.block_on(async {
+    let result = runtime.block_on(async {
         match row {
             Row::Sustained(start, work, load) => sustained(start, work, load).await,
             Row::Burst {
@@ -78,7 +78,14 @@ pub(crate) fn main(arguments: &[String]) -> Result<(), Failure> {
             Row::Fleet(fleet) => fleet.measure().await,
             Row::FleetPlot => fleet::plot().await,
         }
-    })?;
+    });
+
+    let figures = match result {
+        Ok(figures) => figures,
+        // A collapse is a result. As a failure of the bench, it would keep the later rows from running.
+        Err(failure) if failure.is::<Collapse>() => failure.to_string(),
+        Err(failure) => return Err(failure),
+    };
 
     println!("{name}: {figures}");
     runtime.shutdown_background();

@@ -1,5 +1,7 @@
 //! Offers requests to the pods of a service, and counts those that are served.
 
+use std::error::Error;
+use std::fmt::{self, Display, Formatter};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -29,6 +31,18 @@ pub(super) struct Span {
     /// The resident memory at the end, in MiB.
     pub(super) memory: u64,
 }
+
+/// More than [`MAX_REQUESTS`] requests are open, because they begin faster than they end.
+#[derive(Debug)]
+pub(super) struct Collapse;
+
+impl Display for Collapse {
+    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
+        write!(formatter, "collapsed with {MAX_REQUESTS} open requests")
+    }
+}
+
+impl Error for Collapse {}
 
 impl Service {
     pub(super) async fn start(
@@ -82,7 +96,7 @@ impl Service {
             for _ in begun..due {
                 // Each request that has not ended has a clone.
                 if Arc::strong_count(self) > MAX_REQUESTS {
-                    return Err("requests pile up faster than they end".into());
+                    return Err(Collapse.into());
                 }
                 tokio::spawn(Arc::clone(self).request());
             }
@@ -141,5 +155,5 @@ impl Service {
     }
 }
 
-/// With more open requests than this, a row fails before it uses up the memory of the machine.
+/// With more open requests than this, a row ends before it uses up the memory of the machine.
 const MAX_REQUESTS: usize = 500_000;
