@@ -204,8 +204,16 @@ impl LeaseMachine {
         // The node may still execute an earlier, shorter extension, so its yes guarantees only that
         // one's ttl. As a rule the yes counts with that ttl, but a hand-over cannot use it.
         let is_too_short = extension.guaranteed_ttl < extension.ttl && self.needs_whole_ttl();
+
+        // A slow node still executes a write that has timed out, so repairs resume only after a no.
+        let resumes_repairs = self.spec.config().repair() && matches!(vote, Vote::No);
+
         if let Some(node) = self.nodes.get_mut(extension.node.index()) {
             node.on_extension_reply(&extension, &vote);
+            if resumes_repairs {
+                node.resume_repairs();
+            }
+
             let vote = match vote {
                 Vote::Yes(_) if is_too_short => {
                     VoteState::not_counted("an earlier, shorter extension may still take effect")

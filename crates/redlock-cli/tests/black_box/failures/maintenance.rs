@@ -32,6 +32,40 @@ fn a_command_with_a_restart_guard_goes_on_while_three_nodes_restart_one_at_a_tim
     );
 }
 
+/// A Redis that saves its snapshot at a shutdown leaves commands unanswered in this way.
+#[test]
+fn a_node_that_restarts_before_it_replies_to_the_acquire_gets_the_key() {
+    let Some(nodes) = own_servers(3) else { return };
+    let files = Files::new();
+    fs::write(files.path("go on"), "").unwrap();
+    let script = format!(
+        "echo >{}; while [ -e '{}' ]; do sleep 0.1; done; exit 3",
+        files.text("started"),
+        files.text("go on")
+    );
+
+    redis::cmd("CLIENT")
+        .arg(&["PAUSE", "600000", "WRITE"])
+        .exec(&mut nodes[0].connection())
+        .unwrap();
+    let options = ["--ttl=10m", "--renew=100ms", "--timeout=1m"];
+    let mut job = Running::start(&mut run_script(&urls(&nodes), "job", &options, &script));
+    wait_until("the acquire has arrived", HANG_LIMIT, || {
+        nodes[0].info("blocked_clients").as_deref() == Some("1")
+    });
+    files.await_line("started");
+
+    nodes[0].restart();
+    wait_until("the node has the key", HANG_LIMIT, || {
+        nodes[0].get("job") == nodes[1].get("job")
+    });
+
+    fs::remove_file(files.path("go on")).unwrap();
+    let finished = job.finish();
+    assert_eq!((finished.code, finished.stderr.as_str()), (3, ""));
+    assert!(nodes.iter().all(|node| node.get("job").is_none()));
+}
+
 /// Runs a job for each resource with its own and the common options.
 fn restart_each_node(jobs: &[(&str, &str)], common: &str) {
     let Some(nodes) = own_servers(3) else { return };

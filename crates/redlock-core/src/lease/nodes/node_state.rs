@@ -29,6 +29,9 @@ pub(crate) struct NodeState {
     /// The node has reported our key missing. A late yes to the acquire does not change this,
     /// because it is unknown which of the two was executed first.
     reported_missing: bool,
+    /// Repairs go on after a write that will get no reply. That write may store our key again after
+    /// a delete has found the key of a repair.
+    may_be_stored_again: bool,
     /// The key may have gone at this node since the attempt failed.
     pub(crate) hinted: bool,
     /// During a release: what the node held of ours when the delete was sent. [`ReleaseView::NONE`]
@@ -45,6 +48,7 @@ impl NodeState {
             key: KeyState::Absent,
             repairing: false,
             reported_missing: false,
+            may_be_stored_again: false,
             hinted: false,
             release_view: ReleaseView::NONE,
         }
@@ -58,6 +62,7 @@ impl NodeState {
         self.key = KeyState::Absent;
         self.repairing = false;
         self.reported_missing = false;
+        self.may_be_stored_again = false;
         self.hinted = false;
     }
 
@@ -98,11 +103,27 @@ impl NodeState {
         self.pending_id == id && (self.key == KeyState::Requested || self.repairing)
     }
 
-    /// Whether a repair is of use: our key is not there, and no command may still put it there.
+    /// Whether a write that will get no reply may store our key again after any delete.
+    pub(crate) const fn may_be_stored_again(&self) -> bool {
+        self.may_be_stored_again
+    }
+
+    /// Whether a repair is of use: our key is not there, and no command is expected to store it.
     pub(crate) fn needs_repair(&self) -> bool {
-        !self.may_hold()
-            && matches!(self.key, KeyState::Absent | KeyState::Granted)
-            && !self.repairing
+        let expects_write = match self.pending_write() {
+            PendingWrite::Nothing => false,
+            PendingWrite::Acquire | PendingWrite::Repair => true,
+            PendingWrite::Unknown => !self.may_be_stored_again,
+        };
+        !self.may_hold() && !expects_write
+    }
+
+    /// Lets repairs go on after a write that will get no reply, once the node has reported our key
+    /// missing. The write is then probably lost, for example in a restart.
+    pub(crate) fn resume_repairs(&mut self) {
+        if self.reported_missing && self.pending_write() == PendingWrite::Unknown {
+            self.may_be_stored_again = true;
+        }
     }
 
     /// Starts a new attempt, whose acquire was sent as `id`.

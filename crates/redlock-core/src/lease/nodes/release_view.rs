@@ -9,6 +9,8 @@ use crate::command::{Fault, Vote};
 pub(crate) struct ReleaseView {
     before: KeyBefore,
     pending: PendingWrite,
+    /// A write that will get no reply may store our key again after any delete.
+    may_be_stored_again: bool,
 }
 
 /// Whether a node had our key when the delete was sent.
@@ -30,7 +32,17 @@ impl ReleaseView {
     pub(crate) const NONE: Self = Self::new(KeyBefore::Absent, PendingWrite::Nothing);
 
     pub(crate) const fn new(before: KeyBefore, pending: PendingWrite) -> Self {
-        Self { before, pending }
+        Self {
+            before,
+            pending,
+            may_be_stored_again: false,
+        }
+    }
+
+    /// Sets whether a write that will get no reply may store our key again after any delete.
+    pub(crate) const fn with_may_be_stored_again(mut self, may_be_stored_again: bool) -> Self {
+        self.may_be_stored_again = may_be_stored_again;
+        self
     }
 
     /// Returns whether the node had our key when the delete was sent, by the replies so far.
@@ -40,6 +52,10 @@ impl ReleaseView {
 
     /// Whether our token is gone from the node for good. `deleted` is the reply to the delete.
     pub(crate) fn is_free(self, deleted: &VoteState) -> bool {
+        if self.may_be_stored_again {
+            return false;
+        }
+
         match deleted {
             // The delete found the token, and an acquire stores it only once. A repair may store it
             // again.

@@ -187,7 +187,7 @@ impl From<&NodeState> for ReleaseView {
             KeyState::Granted => KeyBefore::Granted,
             KeyState::Requested | KeyState::Unknown => KeyBefore::Unknown,
         };
-        Self::new(before, node.pending_write())
+        Self::new(before, node.pending_write()).with_may_be_stored_again(node.may_be_stored_again())
     }
 }
 
