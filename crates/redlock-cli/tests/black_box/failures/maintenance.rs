@@ -48,7 +48,7 @@ fn a_node_that_restarts_before_it_replies_to_the_acquire_gets_the_key() {
         .arg(&["PAUSE", "600000", "WRITE"])
         .exec(&mut nodes[0].connection())
         .unwrap();
-    let options = ["--ttl=10m", "--renew=100ms", "--timeout=1m"];
+    let options = ["--ttl", "10m", "--renew", "100ms"];
     let mut job = Running::start(&mut run_script(&urls(&nodes), "job", &options, &script));
     wait_until("the acquire has arrived", HANG_LIMIT, || {
         nodes[0].info("blocked_clients").as_deref() == Some("1")
