@@ -9,6 +9,7 @@ use redlock_tests::harness::{
     unused_address, wait_until,
 };
 use rustix::process::Signal;
+use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
 
 use crate::support::{Files, Running, ms, node_options, redlock};
 
@@ -275,7 +276,14 @@ fn leader_renews_while_dns_is_away_whatever_the_resolver_calls_it() {
         .unwrap();
     wait_until("a renewal after the stall", HANG_LIMIT, is_renewed);
     fs::write(files.path("go"), "").unwrap();
-    leader.finish().assert(0, "using the last addresses");
+
+    let finished = leader.finish();
+    finished.assert(0, "released r");
+
+    // The warning is a log event, and the build of the long job `no-logs` has none.
+    if STATIC_MAX_LEVEL != LevelFilter::OFF {
+        finished.assert(0, "using the last addresses");
+    }
 }
 
 #[test]
