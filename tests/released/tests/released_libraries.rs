@@ -73,6 +73,10 @@ mod released_tokio {
     mod stopped_runtime;
     #[path = "8cc91fd/crates/redlock-tokio/tests/in_memory/late_replies.rs"]
     mod late_replies;
+    #[path = "9e853c7/crates/redlock-tokio/tests/in_memory/lease.rs"]
+    mod lease;
+    #[path = "9e853c7/crates/redlock-tokio/tests/in_memory/long_names.rs"]
+    mod long_names;
 }
 
 #[rustfmt::skip]
