@@ -95,7 +95,7 @@ impl Leases {
         parts::run_result(done, self.release())
     }
 
-    fn inner(&self) -> impl Iterator<Item = &redlock_driver::Lease<BackgroundThread>> {
+    fn inner(&self) -> impl Iterator<Item = &redlock_driver::Lease<BackgroundThread>> + Clone {
         self.parts.iter().map(|part| &part.lease)
     }
 }

@@ -42,7 +42,7 @@ impl<R: Runtime> Leases<R> {
     /// and needs no network.
     #[must_use]
     pub fn valid_for(&self) -> Duration {
-        parts::valid_for(self)
+        parts::valid_for(self.iter())
     }
 
     /// Fails if one of the leases is lost. Call `leases.check()?` between the steps of work that
@@ -162,7 +162,7 @@ impl<R: Runtime> Leases<R> {
 
     /// The part that ends first, and how long it is still held.
     pub(super) fn first_end(&self) -> Option<(usize, Duration)> {
-        parts::first_end(self)
+        parts::first_end(self.iter())
     }
 }
 

@@ -13,7 +13,7 @@ use crate::api::lease::Lease;
 use crate::runtime::Runtime;
 
 /// Returns how long all leases are still held.
-pub fn valid_for<'a, R: Runtime>(leases: impl IntoIterator<Item = &'a Lease<R>>) -> Duration {
+pub fn valid_for<'a, R: Runtime>(leases: impl Iterator<Item = &'a Lease<R>> + Clone) -> Duration {
     first_end(leases).map_or(Duration::ZERO, |(_, left)| left)
 }
 
@@ -71,21 +71,26 @@ pub fn common_error(error: Error) -> PartError {
 
 /// Returns the part that ends first, and how long it is still held.
 pub(super) fn first_end<'a, R: Runtime>(
-    leases: impl IntoIterator<Item = &'a Lease<R>>,
+    leases: impl Iterator<Item = &'a Lease<R>> + Clone,
 ) -> Option<(usize, Duration)> {
-    let mut leases = leases.into_iter().peekable();
-    let clock = leases.peek()?.runtime();
-    let begun = clock.now();
+    let clock = leases.clone().next()?.runtime();
 
-    let (part, left) = leases
-        .map(Lease::valid_for)
-        .enumerate()
-        .min_by_key(|(_, left)| *left)?;
+    loop {
+        let begun = clock.now();
+        let times_left = leases.clone().map(Lease::valid_for);
+        let (part, left) = times_left.enumerate().min_by_key(|(_, left)| *left)?;
 
-    // Each manager has a clock of its own, so they are read one after the other. Without this, a
-    // part could end before the last one is read, and still count.
-    let elapsed = clock.now().saturating_since(begun);
-    Some((part, left.saturating_sub(elapsed)))
+        // Each manager has a clock of its own, so they are read one after the other. Without this,
+        // a part could end before the last one is read, and still count.
+        let elapsed = clock.now().saturating_since(begun);
+
+        // A part whose time has passed meanwhile may have been renewed. Zero means a loss, which is
+        // final, so only the part itself may report that.
+        let is_outdated = !left.is_zero() && left <= elapsed;
+        if !is_outdated {
+            return Some((part, left.saturating_sub(elapsed)));
+        }
+    }
 }
 
 /// Returns the worst result: a loss, or else any error. Of two that are equally bad, the first.
