@@ -6,6 +6,7 @@ use std::time::Duration;
 use redlock_core::{CauseKind, Fault, Instant, NotAcquired, Outcome};
 use tracing::warn;
 
+use super::log::catching_panic;
 use crate::log_target;
 use crate::node::Node;
 use crate::request::NodeState;
@@ -39,7 +40,11 @@ impl OverloadReporter {
                 }
             }
         } else if self.take_turn_to_warn(now) {
-            warn!(target: log_target::OVERLOAD, cause = %failure, "overloaded: calls are refused");
+            catching_panic(|| {
+                warn!(
+                    target: log_target::OVERLOAD, cause = %failure, "overloaded: calls are refused"
+                );
+            });
         }
     }
 
