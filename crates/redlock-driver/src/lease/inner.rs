@@ -86,10 +86,6 @@ impl<R: Runtime> LeaseInner<R> {
         lock(&self.state)
     }
 
-    pub(super) fn try_lock(&self) -> Option<MutexGuard<'_, LockedLease>> {
-        self.state.try_lock().ok()
-    }
-
     pub(super) const fn timer(&self) -> &Arc<TimerDriver<R>> {
         &self.timer
     }
