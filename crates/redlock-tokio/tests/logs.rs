@@ -1,14 +1,17 @@
-//! Log events: control characters in names and server errors, and the warning of overload.
+//! Log events: control characters in names and server errors, the warning of overload, and a
+//! subscriber that panics.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use redlock_tests::harness::{FakeServer, HANG_LIMIT};
 use redlock_tokio::{Config, Manager, MemoryServer, Tokio};
+use tokio::time::timeout;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber, subscriber};
@@ -129,4 +132,78 @@ async fn refused_calls_share_one_warning() {
         .iter()
         .filter(|field| *field == "message=overloaded: calls are refused");
     assert_eq!(warnings.count(), 1);
+}
+
+/// Panics at one event, as `println!` does on a closed pipe.
+struct Panicking {
+    at_event: usize,
+    events: Arc<AtomicUsize>,
+}
+
+impl Subscriber for Panicking {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.is_event() && metadata.target().starts_with("redlock_driver")
+    }
+
+    fn event(&self, _: &Event<'_>) {
+        let number = self.events.fetch_add(1, Ordering::Relaxed);
+        assert_ne!(number, self.at_event, "the pipe is closed");
+    }
+
+    fn new_span(&self, _: &Attributes<'_>) -> Id {
+        Id::from_u64(1)
+    }
+
+    fn record(&self, _: &Id, _: &Record<'_>) {}
+
+    fn record_follows_from(&self, _: &Id, _: &Id) {}
+
+    fn enter(&self, _: &Id) {}
+
+    fn exit(&self, _: &Id) {}
+}
+
+#[tokio::test(start_paused = true)]
+async fn subscriber_that_panics_changes_no_result() {
+    // While the process has only one subscriber, tracing asks the thread that first reaches an event
+    // whether it is wanted. That may be the thread of another test.
+    let _second = tracing::Dispatch::new(Log::default());
+
+    for at_event in 0.. {
+        let events = Arc::new(AtomicUsize::new(0));
+        let _subscriber = subscriber::set_default(Panicking {
+            at_event,
+            events: Arc::clone(&events),
+        });
+
+        let ended = timeout(HANG_LIMIT, use_leases()).await;
+        assert!(ended.is_ok(), "a call hangs after event {at_event}");
+
+        let has_panicked = events.load(Ordering::Relaxed) > at_event;
+        if !has_panicked {
+            assert!(at_event > 10, "only {at_event} events");
+            return;
+        }
+    }
+}
+
+/// Ends one lease in each way: by a release, a hand-over, an expiry and a drop.
+async fn use_leases() {
+    let ttl = Duration::from_secs(1);
+    let server = MemoryServer::new(Tokio::default());
+    let manager = Manager::single(&server, Config::default()).unwrap();
+    let lock = manager.lock("a").ttl(ttl);
+
+    let lease = lock.acquire().await.unwrap();
+    lease.extend(ttl).await.unwrap();
+    lease.release().await.unwrap();
+
+    let lease = lock.acquire().await.unwrap();
+    let ticket = lease.hand_over(ttl).await.unwrap();
+    lock.take_over(&ticket).await.unwrap().lost().await;
+
+    drop(lock.acquire().await.unwrap());
+    manager.close().await;
+    assert_eq!(server.keys(), [""; 0]);
+    assert_eq!(manager.stats().running, 0);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use redlock_driver::{Error, Renewal};
-use redlock_tests::harness::HANG_LIMIT;
+use redlock_tests::harness::{HANG_LIMIT, unique};
 
 /// A manager. The futures of `redlock-blocking` block in their first poll.
 pub(super) trait Client: Send + Sync {
@@ -16,15 +16,23 @@ pub(super) trait Client: Send + Sync {
 
     fn has_holder(&self, resource: &Arc<str>) -> Reply<'_, bool>;
 
+    /// Claims the only item of a new queue. Returns `None` if the nodes support no queue.
+    fn claim(&self) -> BoxFuture<'_, Option<Box<dyn Shared>>>;
+
     /// Sets a listener that does nothing. With one, a lease handles each event outside its mutex.
     fn listen(&self);
 }
 
-/// A `Lease`, or the `Leases` of `Locks`.
-pub(super) trait Held: Send + Sync {
-    fn resources(&self) -> Vec<Arc<str>>;
-
+/// A `Lease`, `Leases` or a `Claim`, as the callers that share it use it.
+pub(super) trait Shared: Send + Sync {
     fn extend(&self) -> Reply<'_, ()>;
+
+    fn is_held(&self) -> bool;
+}
+
+/// A `Lease`, or the `Leases` of `Locks`.
+pub(super) trait Held: Shared {
+    fn resources(&self) -> Vec<Arc<str>>;
 
     fn release(self: Box<Self>) -> Reply<'static, ()>;
 }
@@ -63,6 +71,21 @@ macro_rules! acquire {
             Method::TryAcquire => $lock.try_acquire()$(.$await)?,
             Method::Acquire => $lock.acquire()$(.$await)?,
             Method::AcquireWithin => $lock.acquire_within(HANG_LIMIT)$(.$await)?,
+        }
+    };
+}
+
+/// Implements [`Shared`] for a type. `to_error` converts the error of its `extend`.
+macro_rules! shared {
+    ($held:ty, $to_error:expr $(, $await:tt)?) => {
+        impl Shared for $held {
+            fn extend(&self) -> Reply<'_, ()> {
+                Box::pin(async move { self.extend(TTL)$(.$await)?.map_err($to_error) })
+            }
+
+            fn is_held(&self) -> bool {
+                self.check().is_ok() && self.is_valid()
+            }
         }
     };
 }
@@ -110,18 +133,31 @@ macro_rules! adapter {
                 Box::pin(async move { Ok(self.holder(resource)$(.$await)? ?.is_some()) })
             }
 
+            fn claim(&self) -> BoxFuture<'_, Option<Box<dyn Shared>>> {
+                Box::pin(async move {
+                    let queue = match $adapter::claims::Claims::new(self, unique("queue")) {
+                        Err(redlock_claims::Error::NoServer) => return None,
+                        queue => queue.unwrap(),
+                    };
+
+                    queue.add("item", "")$(.$await)?.unwrap();
+                    let claim = queue.try_claim()$(.$await)?.unwrap();
+                    Some(Box::new(claim.unwrap()) as _)
+                })
+            }
+
             fn listen(&self) {
                 assert!(self.set_listener(|_, _| ()));
             }
         }
 
+        shared!($adapter::Lease, |error| error $(, $await)?);
+        shared!($adapter::Leases, |part| part.error $(, $await)?);
+        shared!($adapter::claims::Claim, |error| error $(, $await)?);
+
         impl Held for $adapter::Lease {
             fn resources(&self) -> Vec<Arc<str>> {
                 self.resources().to_vec()
-            }
-
-            fn extend(&self) -> Reply<'_, ()> {
-                Box::pin(async move { self.extend(TTL)$(.$await)? })
             }
 
             fn release(self: Box<Self>) -> Reply<'static, ()> {
@@ -132,10 +168,6 @@ macro_rules! adapter {
         impl Held for $adapter::Leases {
             fn resources(&self) -> Vec<Arc<str>> {
                 self.iter().map(|lease| lease.resource().into()).collect()
-            }
-
-            fn extend(&self) -> Reply<'_, ()> {
-                Box::pin(async move { self.extend(TTL)$(.$await)?.map_err(|part| part.error) })
             }
 
             fn release(self: Box<Self>) -> Reply<'static, ()> {

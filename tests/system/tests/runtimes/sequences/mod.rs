@@ -11,6 +11,7 @@ mod client;
 mod ending;
 mod leases;
 mod rivals;
+mod sharing;
 
 use std::env;
 use std::sync::Arc;
@@ -133,7 +134,7 @@ fn check_leases_on_redis<C: Client + 'static>(threads: &Threads, manager: fn(&[S
 }
 
 /// Runs each seed on a new manager: with one caller, with several that take turns with their
-/// sequences, and with several that compete for one resource.
+/// sequences, with several that compete for one resource, and with several that share a handle.
 fn check_leases<C: Client + 'static>(
     threads: &Threads,
     can_cancel: bool,
@@ -153,6 +154,8 @@ fn check_leases<C: Client + 'static>(
         let rivals = Rivals::new(Arc::clone(&client));
         let rival = |seed| Arc::clone(&rivals).compete(seed, calls / 8).boxed();
         threads.run(seeds_of_callers(seed).map(rival).into());
+
+        sharing::check(threads, &client, seed, calls / 8);
     }
 }
 
