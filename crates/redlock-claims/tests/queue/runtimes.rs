@@ -103,3 +103,32 @@ fn claims_of_a_stopped_runtime_keep_their_items_until_close() {
         assert_eq!(claimed(), 0);
     }
 }
+
+#[test]
+fn claim_that_is_dropped_in_another_runtime_is_back_in_its_queue() {
+    let node = shared_primaries(1).remove(0);
+    let config = Config::builder()
+        .ttl(10 * HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT);
+    let manager = redlock_tokio::Manager::single(node.url(), config.build().unwrap()).unwrap();
+    let [own, short, running] = [(); 3].map(|()| {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.enable_all().build().unwrap()
+    });
+
+    let queue = redlock_claims::Claims::new(&manager, unique("moved")).unwrap();
+    let claim = || own.block_on(queue.try_claim()).unwrap().expect("the item");
+    own.block_on(queue.add("a", "")).unwrap();
+
+    // This runtime stops before it has connected, so the claim's own gives the item back.
+    let first = claim();
+    short.block_on(async move { drop(first) });
+    drop(short);
+
+    // This one gives it back itself, while the claim's own is idle.
+    let second = claim();
+    running.block_on(async {
+        drop(second);
+        assert_eq!(queue.counts().await.unwrap().claimed, 0);
+    });
+}

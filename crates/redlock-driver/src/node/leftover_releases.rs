@@ -20,8 +20,14 @@ impl Node {
         }
     }
 
-    /// Sends the leftover releases on this runtime, and removes those that the server confirms.
-    pub(crate) async fn send_leftover_releases(&self, runtime: &impl Runtime, timeout: Duration) {
+    /// Sends the leftover releases that `select` returns on this runtime, and removes those that the
+    /// server confirms.
+    pub(crate) async fn send_leftover_releases<I: IntoIterator<Item = (u64, Request)>>(
+        &self,
+        runtime: &impl Runtime,
+        timeout: Duration,
+        select: impl FnOnce(&LeftoverReleases) -> I,
+    ) {
         let node = self.as_claims().map_or(self, SendAsScript::node);
         let Some(leftovers) = node.leftover_releases() else {
             return;
@@ -36,7 +42,7 @@ impl Node {
                 leftovers.remove(number);
             }
         };
-        stream::iter(leftovers.all())
+        stream::iter(select(leftovers))
             .for_each_concurrent(MAX_IN_FLIGHT, send)
             .await;
     }

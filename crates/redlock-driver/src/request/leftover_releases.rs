@@ -1,7 +1,10 @@
-//! Keeps the releases that stopped runtimes have left unconfirmed, until `close` sends them.
+//! Keeps the releases that stopped runtimes have left unconfirmed, until another runtime sends
+//! them: that of their lease, or the one on which the manager is closed.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use redlock_core::Token;
 
 use super::{Request, Role};
 
@@ -31,6 +34,13 @@ impl LeftoverReleases {
     /// Returns all releases, by their numbers.
     pub(crate) fn all(&self) -> BTreeMap<u64, Request> {
         self.lock().by_number.clone()
+    }
+
+    /// Returns the last release of a token, with its number.
+    pub(crate) fn last_of(&self, token: Token) -> Option<(u64, Request)> {
+        let releases = &self.lock().by_number;
+        let (number, release) = releases.iter().rfind(|(_, it)| it.token == Some(token))?;
+        Some((*number, release.clone()))
     }
 
     pub(crate) fn remove(&self, number: u64) {

@@ -182,3 +182,19 @@ fn close_releases_the_leases_of_a_stopped_runtime() {
     main.block_on(manager.close());
     assert_eq!(stored(), [false, false]);
 }
+
+#[test]
+fn lease_that_is_dropped_in_a_short_runtime_is_released_by_its_own() {
+    let servers = EtcdCluster::start(1);
+    let manager = manager(&servers, patient());
+    let runtime = || {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.enable_all().build().unwrap()
+    };
+
+    let main = runtime();
+    for _ in 0..3 {
+        let lease = main.block_on(manager.lock("a").try_acquire()).unwrap();
+        runtime().block_on(async move { drop(lease) });
+    }
+}

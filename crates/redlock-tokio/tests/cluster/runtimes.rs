@@ -78,3 +78,15 @@ fn close_releases_the_leases_of_a_stopped_runtime() {
         std::mem::forget(forgotten);
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn lease_that_is_dropped_in_a_short_runtime_is_released_by_its_own() {
+    with_each_deployment(|manager| {
+        let main = runtime();
+        let lease = main.block_on(manager.lock("a").acquire()).unwrap();
+        runtime().block_on(async move { drop(lease) });
+
+        main.block_on(cycle(manager, "a".to_owned()));
+    });
+}

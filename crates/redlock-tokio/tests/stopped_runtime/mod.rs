@@ -148,6 +148,61 @@ fn release_under_way_ends_with_its_runtime() {
     });
 }
 
+#[test]
+fn lease_of_an_idle_runtime_is_released_by_a_drop_in_a_running_one() {
+    with_server(|server| {
+        for manager in [manager(server.url()), manager(client_node(server))] {
+            let idle = runtime();
+            let leases = acquire(&idle, &manager);
+
+            let running = Runtime::new().unwrap();
+            running.block_on(async move { drop(leases) });
+            wait_until("no key is left", HANG_LIMIT, || server.keys().is_empty());
+        }
+    });
+}
+
+#[test]
+fn lease_that_is_dropped_in_a_short_runtime_is_released_by_its_own() {
+    with_server(|server| {
+        for manager in [manager(server.url()), manager(client_node(server))] {
+            let main = Runtime::new().unwrap();
+            drop_in_short_runtime(acquire(&main, &manager));
+            wait_until("no key is left", HANG_LIMIT, || server.keys().is_empty());
+
+            main.block_on(manager.close());
+            assert_eq!(manager.stats().not_released, 0);
+        }
+    });
+}
+
+#[test]
+fn manager_is_not_refused_by_a_lease_that_a_short_runtime_has_dropped() {
+    with_server(|server| {
+        for main in [runtime(), Runtime::new().unwrap()] {
+            let manager = manager(server.url());
+            let lock = manager.lock("a");
+            for _ in 0..10 {
+                drop_in_short_runtime(main.block_on(lock.try_acquire()).unwrap());
+            }
+            main.block_on(manager.close());
+        }
+    });
+}
+
+#[test]
+fn close_releases_a_lease_of_an_idle_runtime_that_a_short_one_has_dropped() {
+    with_server(|server| {
+        let manager = manager(server.url());
+        let idle = runtime();
+        drop_in_short_runtime(acquire(&idle, &manager));
+
+        runtime().block_on(manager.close());
+        assert_eq!(server.keys(), [""; 0]);
+        assert_eq!(manager.stats().not_released, 0);
+    });
+}
+
 const LEASES: usize = 8;
 
 fn with_server(test: impl FnOnce(&Server)) {
@@ -196,4 +251,9 @@ fn hold_in_tasks(runtime: &Runtime, leases: Vec<Lease>) {
     for lease in leases {
         runtime.spawn(async move { lease.run(pending::<()>()).await });
     }
+}
+
+/// Drops a value in a runtime that stops before it has connected.
+fn drop_in_short_runtime<T>(value: T) {
+    runtime().block_on(async move { drop(value) });
 }

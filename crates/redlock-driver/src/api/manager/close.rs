@@ -12,7 +12,7 @@ use tracing::warn;
 use crate::lease::Context;
 use crate::log_target;
 use crate::node::Node;
-use crate::request::OpenRelease;
+use crate::request::{LeftoverReleases, OpenRelease};
 use crate::runtime::{Runtime, timeout};
 
 /// Waits for `settled`, or until no release of these managers has been confirmed for `limit`. Only
@@ -88,7 +88,7 @@ pub(super) async fn send_leftover_releases<R: Runtime>(own: &Context<R>, timeout
     let sent = own
         .nodes
         .iter()
-        .map(|node| node.send_leftover_releases(&own.runtime, timeout));
+        .map(|node| node.send_leftover_releases(&own.runtime, timeout, LeftoverReleases::all));
     join_all(sent).await;
 }
 
