@@ -3,7 +3,6 @@
 //! The server is healthy and the ttl is long. So the model allows no loss, and refuses an extension
 //! only while another is pending.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use super::ending::Polling;
 
 const WORKERS: u64 = 4;
 
-/// Shares a lease, the leases of two locks, and a claim. Each worker makes `calls` calls on each.
+/// Shares a lease, the leases of two locks, and a claim. Each worker makes at least `calls` calls on each.
 pub(super) fn check(threads: &Threads, client: &Arc<dyn Client>, seed: u64, calls: usize) {
     let (sender, handles) = mpsc::channel();
     let client = Arc::clone(client);
@@ -43,32 +42,41 @@ pub(super) fn check(threads: &Threads, client: &Arc<dyn Client>, seed: u64, call
 }
 
 fn share(threads: &Threads, held: &Arc<dyn Shared>, seed: u64, calls: usize) {
-    let extended = Arc::new(AtomicUsize::new(0));
     let worker = |number| {
         let random = Random::new(seed ^ (number << 48));
-        work(Arc::clone(held), Arc::clone(&extended), random, calls).boxed()
+        work(Arc::clone(held), random, calls).boxed()
     };
     threads.run((0..WORKERS).map(worker).collect());
-
-    assert!(extended.load(Ordering::Relaxed) > 0, "no extension at all");
 }
 
-async fn work(held: Arc<dyn Shared>, extended: Arc<AtomicUsize>, mut random: Random, calls: usize) {
+async fn work(held: Arc<dyn Shared>, mut random: Random, calls: usize) {
     for _ in 0..calls {
-        let call = Polling::draw(&mut random).run(held.extend()).boxed();
+        step_and_extend(&*held, &mut random).await;
+    }
 
-        // The timer comes first, so that its wake-up does not end a call that has lost its own.
-        let Either::Right((result, _)) = select(Timer::after(HANG_LIMIT), call).await else {
-            panic!("`extend` hangs");
-        };
-        match result {
-            Some(Ok(())) => _ = extended.fetch_add(1, Ordering::Relaxed),
-            Some(Err(Error::ExtensionPending)) | None => {}
-            Some(Err(error)) => panic!("{error}"),
-        }
-        assert!(held.is_held());
+    // All calls so far may have been cancelled or refused. But each worker must get its turn.
+    let mut limit = Timer::after(HANG_LIMIT);
+    while !step_and_extend(&*held, &mut random).await {
+        let is_over = (&mut limit).now_or_never().is_some();
+        assert!(!is_over, "no extension succeeds");
+    }
+}
 
-        // Without steps, the refused workers would use up their calls during one extension.
-        Timer::after(Duration::from_micros(random.number() % 300)).await;
+/// Returns whether the call has extended the lease, and was not cancelled or refused.
+async fn step_and_extend(held: &dyn Shared, random: &mut Random) -> bool {
+    // Without steps, the refused workers would use up their calls during one extension.
+    Timer::after(Duration::from_micros(random.number() % 300)).await;
+
+    // The timer comes first, so that its wake-up does not end a call that has lost its own.
+    let call = Polling::draw(random).run(held.extend()).boxed();
+    let Either::Right((result, _)) = select(Timer::after(HANG_LIMIT), call).await else {
+        panic!("`extend` hangs");
+    };
+    assert!(held.is_held());
+
+    match result {
+        Some(Ok(())) => true,
+        Some(Err(Error::ExtensionPending)) | None => false,
+        Some(Err(error)) => panic!("{error}"),
     }
 }
