@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock_core::Config;
+use redlock_core::{Config, ConfigError};
 
 /// The settings of a node. Each layer passes them on as a whole, and reads those that it applies.
 ///
@@ -13,6 +13,28 @@ pub(crate) struct NodeSettings {
     pub(crate) restart_guard: Option<Duration>,
     /// How many replicas must confirm a write.
     pub(crate) replicas: u32,
+}
+
+impl NodeSettings {
+    /// Refuses the settings of a lock or a queue if they differ from those of its manager, whose
+    /// nodes would ignore them.
+    pub(crate) fn require_same(own: &Config, manager: &Config) -> Result<(), ConfigError> {
+        // Without `..`, so that the compiler asks for a check of each new setting.
+        let Self {
+            restart_guard,
+            replicas,
+        } = Self::from(own);
+        let manager = Self::from(manager);
+
+        if restart_guard != manager.restart_guard {
+            let field = "restart_guard";
+            return Err(ConfigError::PerManager { field });
+        }
+        if replicas != manager.replicas {
+            return Err(ConfigError::PerManager { field: "replicas" });
+        }
+        Ok(())
+    }
 }
 
 impl From<&Config> for NodeSettings {

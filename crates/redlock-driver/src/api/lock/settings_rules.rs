@@ -7,6 +7,7 @@ use redlock_core::{ConfigError, Error, FencingUnsupported, LeaseSpec};
 use super::Lock;
 use super::acquire::Acquirer;
 use crate::redis::cluster::hash_slot;
+use crate::request::NodeSettings;
 use crate::runtime::Runtime;
 
 impl<R: Runtime> Lock<R> {
@@ -22,13 +23,7 @@ impl<R: Runtime> Lock<R> {
         }
 
         // These belong to the nodes, which all locks of the manager share.
-        if config.restart_guard() != self.defaults.config().restart_guard() {
-            let field = "restart_guard";
-            return Err(ConfigError::PerManager { field }.into());
-        }
-        if config.replicas() != self.defaults.config().replicas() {
-            return Err(ConfigError::PerManager { field: "replicas" }.into());
-        }
+        NodeSettings::require_same(&config, self.defaults.config())?;
 
         let mut spec = LeaseSpec::new(
             Arc::clone(&self.resource),
