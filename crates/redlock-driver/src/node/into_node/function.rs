@@ -71,6 +71,10 @@ impl<R: Runtime, F: Send + Sync + 'static> Runtime for FnRuntime<R, F> {
     fn runs_on_caller(&self) -> bool {
         self.runtime.runs_on_caller()
     }
+
+    fn callers_are_threads(&self) -> bool {
+        self.runtime.callers_are_threads()
+    }
 }
 
 impl<R, F, T, C> Connect for FnRuntime<R, F>
