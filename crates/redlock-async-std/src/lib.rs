@@ -59,7 +59,7 @@
 
 #[cfg(feature = "claims")]
 pub mod claims;
-#[cfg(all(debug_assertions, not(test)))]
+#[cfg(not(test))]
 mod precompiled;
 mod runtime;
 

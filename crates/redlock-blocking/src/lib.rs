@@ -77,6 +77,8 @@ mod lock;
 mod locks;
 mod lost;
 mod manager;
+#[cfg(not(test))]
+mod precompiled;
 
 pub use any_lock::AnyLock;
 pub use background::BackgroundThread;

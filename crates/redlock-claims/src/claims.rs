@@ -119,6 +119,7 @@ impl<R: Runtime> Claims<R> {
 
     /// Checks the name and the settings, and makes a handle. Closing `owner` closes this handle
     /// too. Without one, the handle's new manager is the owner.
+    #[inline(never)]
     fn build(
         parent: &Manager<R>,
         scripts: ScriptRunner<R>,

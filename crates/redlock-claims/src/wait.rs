@@ -7,7 +7,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::select;
+use futures_util::future::{BoxFuture, select};
 use redlock_driver::{Error as LeaseError, Instant, Reply, Runtime};
 
 use crate::claim::Claim;
@@ -15,6 +15,8 @@ use crate::claims::Claims;
 use crate::error::Error;
 use crate::scripts;
 use crate::time::within;
+
+type ClaimResult<R> = Result<Option<Claim<R>>, Error>;
 
 impl<R: Runtime> Claims<R> {
     /// Claims the next item, and waits for one for at most `patience`. Returns `None` if there was
@@ -39,14 +41,26 @@ impl<R: Runtime> Claims<R> {
     /// As for [`try_claim`](Self::try_claim), with the reason why the last attempt has failed. An
     /// error that is not [transient](Error::is_transient) ends the wait at once.
     pub async fn claim_within(&self, patience: Duration) -> Result<Option<Claim<R>>, Error> {
-        let scripts = &self.queue.scripts;
-        let runtime = scripts.runtime();
+        let runtime = self.queue.scripts.runtime();
         let end = runtime.now().saturating_add(patience);
 
-        let mut claimed = self.claim_after_backoff(end).await;
+        let claimed = self.claim_after_backoff(end).await;
         if is_final(&claimed) || runtime.now() >= end {
             return claimed;
         }
+
+        self.boxed_wait(claimed, end).await
+    }
+
+    #[inline(never)]
+    fn boxed_wait(&self, claimed: ClaimResult<R>, end: Instant) -> BoxFuture<'_, ClaimResult<R>> {
+        Box::pin(self.wait(claimed, end))
+    }
+
+    /// Waits until `end` for a better result than `claimed`.
+    async fn wait(&self, mut claimed: ClaimResult<R>, end: Instant) -> ClaimResult<R> {
+        let scripts = &self.queue.scripts;
+        let runtime = scripts.runtime();
 
         // If the turn does not come in time, the claim after the wait is the last one.
         let mut turn = self.turn.try_lock();
@@ -97,7 +111,7 @@ impl<R: Runtime> Claims<R> {
 
     /// Claims once, at `end` at the latest. After an overload, a fleet of workers that all resumed at
     /// once would make the server late again.
-    async fn claim_after_backoff(&self, end: Instant) -> Result<Option<Claim<R>>, Error> {
+    async fn claim_after_backoff(&self, end: Instant) -> ClaimResult<R> {
         if let Some(end_of_backoff) = self.manager.end_of_backoff(&self.name) {
             let resume_at = end_of_backoff.min(end);
             within(&self.queue.scripts, resume_at, self.manager.closing()).await;
@@ -121,7 +135,7 @@ impl<R: Runtime> Claims<R> {
 }
 
 /// Whether waiting would not change the result.
-fn is_final<R: Runtime>(claimed: &Result<Option<Claim<R>>, Error>) -> bool {
+fn is_final<R: Runtime>(claimed: &ClaimResult<R>) -> bool {
     match claimed {
         Ok(claim) => claim.is_some(),
         Err(error) => !error.is_transient(),

@@ -54,7 +54,7 @@
 
 #[cfg(feature = "claims")]
 pub mod claims;
-#[cfg(all(debug_assertions, not(test)))]
+#[cfg(not(test))]
 mod precompiled;
 mod runtime;
 

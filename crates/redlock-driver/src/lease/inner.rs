@@ -40,6 +40,7 @@ impl<R: Runtime> LeaseInner<R> {
     /// `turn` is the result of the caller's wait behind the other callers of its manager. `series`
     /// identifies the leases of that manager that follow each other on the resource. `start` is how
     /// the lease lets other clients go first, if it does.
+    #[inline(never)]
     pub(crate) fn new(
         context: Arc<Context<R>>,
         machine: LeaseMachine,

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use futures_channel::oneshot;
 use futures_util::future::{Either, select};
 use redlock_core::Instant;
 
@@ -29,13 +30,19 @@ pub(crate) async fn sleep_in_task(
     deadline: Instant,
 ) -> Result<(), NotRunning> {
     if runtime.now() < deadline {
-        let clock = runtime.clone();
-        let sleep = async move { sleep_until(&clock, deadline).await };
-        let slept = fork::spawn_until_dropped(runtime, sleep)?;
         // If the runtime stops, the receiver is cancelled.
-        let _ = slept.await;
+        let _ = spawn_sleep(runtime, deadline)?.await;
     }
     Ok(())
+}
+
+#[inline(never)]
+fn spawn_sleep(
+    runtime: &impl Runtime,
+    deadline: Instant,
+) -> Result<oneshot::Receiver<()>, NotRunning> {
+    let clock = runtime.clone();
+    fork::spawn_until_dropped(runtime, async move { sleep_until(&clock, deadline).await })
 }
 
 /// Resolves when `condition` holds. It checks every 2 ms, which is good enough for a short and rare

@@ -13,6 +13,7 @@ use crate::runtime::Runtime;
 impl<R: Runtime> Lock<R> {
     /// Builds the description of this lock's leases, or fails with the first setting that cannot
     /// work.
+    #[inline(never)]
     pub(super) fn build_spec(&self) -> Result<LeaseSpec, Error> {
         let nodes = &self.acquirer.context().nodes;
         let has_etcd = nodes.iter().any(|node| node.abilities().is_etcd);

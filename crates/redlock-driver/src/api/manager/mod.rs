@@ -328,6 +328,7 @@ impl<R: Runtime> Manager<R> {
     }
 
     /// Makes a manager that records its operations in `counters`.
+    #[inline(never)]
     fn with_counters(
         runtime: R,
         nodes: Arc<[Node]>,
@@ -367,6 +368,15 @@ impl<R: Runtime> Manager<R> {
             return;
         }
 
+        if self.begin_close(limit).await.is_err() {
+            // The runtime has stopped, so no task delivers the last events.
+            self.inner.context.flush_events().await;
+        }
+    }
+
+    /// Spawns the task that closes the manager. The receiver is cancelled if that task is dropped.
+    #[inline(never)]
+    fn begin_close(&self, limit: Duration) -> oneshot::Receiver<()> {
         // This begins to release the leases. Each future in `idle` resolves when the last lease of
         // one manager has ended.
         let mut idle = vec![self.inner.context.leases.close()];
@@ -427,10 +437,7 @@ impl<R: Runtime> Manager<R> {
 
         // Without a runtime the task is dropped, which stops everything at once.
         let _ = fork::spawn(self.runtime(), finish);
-        if closed.await.is_err() {
-            // The runtime has stopped, so no task delivers the last events.
-            self.inner.context.flush_events().await;
-        }
+        closed
     }
 
     /// Resolves when [`close`](Self::close) begins.

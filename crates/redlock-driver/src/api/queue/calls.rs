@@ -106,6 +106,7 @@ impl QueueCalls {
     }
 
     /// Spawns the task that sends the calls of a new backlog.
+    #[inline(never)]
     fn spawn_task(self: &Arc<Self>, backlog: Arc<Backlog>, runtime: &impl Runtime, node: Node) {
         // A runtime that stops drops the task. Removing the backlog then cancels its calls.
         let remove_backlog = {

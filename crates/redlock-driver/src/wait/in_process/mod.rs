@@ -21,7 +21,7 @@ use redlock_core::{Config, Error, Instant, LeaseSpec, Patience};
 pub(crate) use self::last_attempts::LastAttempt;
 use self::last_attempts::{LastAttempts, Wanted};
 use self::permit_rules::{Caller, Permits};
-use crate::runtime::{Runtime, WakeOnDrop, lock, timeout};
+use crate::runtime::{BoxedStep, Runtime, WakeOnDrop, lock, timeout};
 use crate::wait::times::retry_delay;
 
 /// Gives a [`Permit`] to one caller for each resource. Only that caller asks the nodes; the others
@@ -134,8 +134,18 @@ impl PermitGate {
             return Ok((Turn::default(), Duration::ZERO));
         }
 
-        // Boxed, so that the future of each acquire stays small.
-        Box::pin(self.wait_for_turn(runtime, spec, mode, permit)).await
+        self.boxed_wait_for_turn(runtime, spec, mode, permit).await
+    }
+
+    #[inline(never)]
+    fn boxed_wait_for_turn<'a>(
+        &'a self,
+        runtime: &'a impl Runtime,
+        spec: &'a LeaseSpec,
+        mode: AcquireMode,
+        permit: Permit,
+    ) -> BoxedStep<'a, Result<(Turn, Duration), Error>> {
+        Box::pin(self.wait_for_turn(runtime, spec, mode, permit))
     }
 
     /// Waits until `permit` is granted, or else until the caller may make its last attempt without
