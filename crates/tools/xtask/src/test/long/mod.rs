@@ -3,6 +3,7 @@
 mod jobs;
 mod lower_bounds;
 mod platforms;
+mod rebuild;
 mod results;
 mod selection;
 
