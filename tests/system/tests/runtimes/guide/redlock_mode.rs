@@ -2,24 +2,18 @@
 
 use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers, wait_until};
 use redlock_tests::manual::commands;
+use redlock_tokio::{Error, Outcome};
 
 use super::hello::OUTPUT;
 use crate::readmes::set_urls;
 
-/// Makes a module of the chapter's `main` with each version of `hello`.
-macro_rules! programs {
-    ($($name:ident = $number:literal),*) => {$(
-        mod $name {
-            use crate::guide::hello::capture as println;
+mod locking {
+    use crate::guide::hello::capture as println;
 
-            include_examples!("guide/5-redlock-mode": 0 $number);
+    include_examples!("guide/5-redlock-mode": 0 1);
 
-            pub(super) const MAIN: super::Main = main;
-        }
-    )*};
+    pub(super) const MAIN: super::Main = main;
 }
-
-programs!(locking = 1, reporting = 2);
 
 type Main = fn() -> anyhow::Result<()>;
 
@@ -33,7 +27,7 @@ fn lease_needs_two_of_three_servers_and_the_error_names_each() {
     }
     let servers = PORTS.map(|_| Server::builder().direct().start());
     let page = super::chapter("guide/5-redlock-mode");
-    let [all_up, stop_one, one_down, stop_two, two_down, report] = commands(&page);
+    let [all_up, stop_one, one_down, stop_two, two_down] = commands(&page);
 
     assert_prints(locking::MAIN, &servers, all_up.1);
 
@@ -42,10 +36,26 @@ fn lease_needs_two_of_three_servers_and_the_error_names_each() {
 
     stop(&servers, stop_two.0);
     assert_prints(locking::MAIN, &servers, two_down.1);
-    assert_prints(reporting::MAIN, &servers, report.1);
+    wait_until("each node has its outcome", HANG_LIMIT, || {
+        matches!(
+            outcomes(&servers)[..],
+            [Outcome::Yes, Outcome::Fault(_), Outcome::Fault(_)]
+        )
+    });
     wait_until("the key is deleted", HANG_LIMIT, || {
         servers[0].get("lock:hello").is_none()
     });
+}
+
+/// Runs the program without a quorum, and returns the outcome of each node.
+fn outcomes(servers: &[Server]) -> Vec<Outcome> {
+    set_urls(servers.iter().map(|server| server.url()));
+    let Ok(Error::NotAcquired(failure)) = locking::MAIN().unwrap_err().downcast() else {
+        panic!("the acquire has failed in another way");
+    };
+
+    let nodes = failure.quorum.nodes.into_iter();
+    nodes.map(|node| node.outcome).collect()
 }
 
 /// Stops the server whose port is in a line of the chapter.
