@@ -10,7 +10,8 @@ use std::{env, fs};
 mod manual;
 
 /// The pages of the manual whose examples are included by a test.
-const PAGES: [&str; 10] = [
+const PAGES: [&str; 11] = [
+    "errors",
     "guide/1-first-lock",
     "guide/2-holding-a-lease",
     "guide/3-waiting-and-errors",

@@ -1,7 +1,7 @@
 //! The service's work on a thread, with a hang-up, a stop, a lost key and a panic.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{Shutdown, TcpStream};
+use std::io::{self, Write as _};
+use std::net::TcpStream;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::Command;
@@ -11,7 +11,7 @@ use redlock_tests::harness::{HANG_LIMIT, own_servers, wait_until};
 use rustix::process::Signal;
 
 use crate::log::Log;
-use crate::service::{Reply, Service, key_of};
+use crate::service::{Reply, Service, hang_up, key_of};
 
 const PRINT: &str = "POST /orders/7/labels";
 
@@ -20,11 +20,9 @@ fn thread_keeps_its_order_through_a_hang_up_and_a_rolling_deploy() {
     let Some(nodes) = own_servers(1) else { return };
     for signal in [Signal::TERM, Signal::INT] {
         let log = Log::new();
-        let (old, printer, mut client) = begin_printing(&nodes[0].url(), &log);
+        let (old, printer, client) = begin_printing(&nodes[0].url(), &log);
 
-        // The connection ends without a reply when axum drops the handler.
-        client.shutdown(Shutdown::Write).unwrap();
-        assert_eq!(client.read(&mut [0]).unwrap(), 0);
+        hang_up(client);
         assert_eq!(old.request(PRINT).status, 409);
 
         let new = Service::start(&nodes[0].url(), &log);

@@ -7,8 +7,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use deadpool_postgres::tokio_postgres::{self, NoTls, SimpleQueryMessage};
-use redlock_tests::harness::{pg_ctl, server_folder};
+use deadpool_postgres::tokio_postgres::{self, Client, NoTls, SimpleQueryMessage};
+use redlock_tests::harness::{HANG_LIMIT, pg_ctl, server_folder, wait_until};
+use tokio::runtime::Runtime;
 
 /// Starts a server on a Unix socket in the folder `$1`, with the `pg_ctl` in `$2`. Stops it when the input is closed, which
 /// happens however the tests end.
@@ -80,7 +81,41 @@ pub(crate) fn query(sql: &str) -> Vec<String> {
     query_at(&url(), sql)
 }
 
-fn query_at(url: &str, sql: &str) -> Vec<String> {
+/// Makes statements or commits slow: they wait in a trigger until this is dropped.
+pub(crate) struct Blocker {
+    /// Holds the advisory lock for which the trigger waits. PostgreSQL frees it with the connection.
+    _connection: (Runtime, Client),
+}
+
+impl Blocker {
+    /// Creates a trigger in the database of this thread's test. `trigger` is the part of the
+    /// statement between `CREATE` and `FOR EACH ROW`.
+    pub(crate) fn start(trigger: &str) -> Self {
+        let (runtime, client) = connect(&url());
+        let sql = format!(
+            "CREATE FUNCTION block() RETURNS trigger LANGUAGE plpgsql
+                AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NEW; END';
+            CREATE {trigger} FOR EACH ROW EXECUTE FUNCTION block();
+            SELECT pg_advisory_lock(1)"
+        );
+        runtime.block_on(client.batch_execute(&sql)).unwrap();
+        Self {
+            _connection: (runtime, client),
+        }
+    }
+
+    /// Waits until this many connections are in the trigger.
+    #[track_caller]
+    pub(crate) fn wait_for(&self, count: usize) {
+        let waiting = "SELECT pid FROM pg_stat_activity
+            WHERE datname = current_database() AND wait_event = 'advisory'";
+        wait_until("they are in the trigger", HANG_LIMIT, || {
+            query(waiting).len() == count
+        });
+    }
+}
+
+fn connect(url: &str) -> (Runtime, Client) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -89,6 +124,11 @@ fn query_at(url: &str, sql: &str) -> Vec<String> {
         .block_on(tokio_postgres::connect(url, NoTls))
         .unwrap();
     runtime.spawn(connection);
+    (runtime, client)
+}
+
+fn query_at(url: &str, sql: &str) -> Vec<String> {
+    let (runtime, client) = connect(url);
     let value = |message| match message {
         SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
         _ => None,

@@ -13,6 +13,7 @@ mod deploys;
 mod guide;
 mod log;
 mod outages;
+mod outliving;
 mod own_error;
 mod prometheus;
 mod service;

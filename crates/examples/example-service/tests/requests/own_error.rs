@@ -2,7 +2,10 @@
 
 use redlock_tests::harness::{HANG_LIMIT, own_servers};
 use redlock_tests::manual::code_blocks;
-use redlock_tokio::{Config, ConfigError, Error, LockLost, Manager, RunError};
+use redlock_tokio::{Config, Manager};
+
+// The page prints the code from here to `job`.
+use redlock_tokio::{ConfigError, Error, LockLost, RunError};
 
 #[derive(Debug, thiserror::Error)]
 enum JobError {

@@ -1,7 +1,7 @@
 //! Starts processes of the service, and sends requests to them.
 
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::process::{Child, Command};
 
 use redlock_tests::harness::{HANG_LIMIT, wait_until};
@@ -13,6 +13,23 @@ use crate::log::Log;
 /// Returns the resource of an order.
 pub(crate) fn key_of(order: u64) -> String {
     format!("lock:{{orders}}:{order}")
+}
+
+/// Sends a request without a body to the server at this address.
+pub(crate) fn send(address: &str, method_and_path: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(HANG_LIMIT)).unwrap();
+    let head =
+        format!("{method_and_path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
+    stream.write_all(head.as_bytes()).unwrap();
+    stream
+}
+
+/// Disconnects a client, and waits until axum has dropped its handler.
+pub(crate) fn hang_up(mut client: TcpStream) {
+    client.shutdown(Shutdown::Write).unwrap();
+    // The connection ends without a reply when axum drops the handler.
+    assert_eq!(client.read(&mut [0]).unwrap(), 0);
 }
 
 /// A process of the service, on a port that the system chooses. It is killed when this is dropped.
@@ -69,14 +86,7 @@ impl Service {
 
     /// Sends a request without a body.
     pub(crate) fn send(&self, method_and_path: &str) -> TcpStream {
-        let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.set_read_timeout(Some(HANG_LIMIT)).unwrap();
-        let head = format!(
-            "{method_and_path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n\r\n",
-            self.address
-        );
-        stream.write_all(head.as_bytes()).unwrap();
-        stream
+        send(&self.address, method_and_path)
     }
 
     pub(crate) fn signal(&self, signal: Signal) {

@@ -1,10 +1,52 @@
-//! The recipes for a program that has its own connections to Redis.
+//! The recipes for TLS, and for a program that has its own connections to Redis.
 
 use std::time::Duration;
 
-use redlock_tests::harness::{HANG_LIMIT, Relay, own_servers};
+use redlock_tests::harness::{HANG_LIMIT, Relay, Server, may_own_servers, own_servers, unique};
+use redlock_tests::manual::locker;
+use redlock_tests::tls::{Authority, TlsServer};
 
-include_examples!("reference/connecting": 3 4 5);
+use crate::readmes::set_urls;
+
+include_examples!("reference/connecting": 3 4);
+
+#[allow(deprecated, reason = "the page explains the warning for `ring`")]
+mod tls {
+    include_examples!("reference/connecting": 0);
+
+    pub(super) const MANAGER: fn(&std::path::Path) -> anyhow::Result<Manager> = manager_with_tls;
+}
+
+fn manager_on(connection: &redis::aio::ConnectionManager) -> Result<Manager, ConfigError> {
+    Manager::single(fragment!("reference/connecting": 5), Config::default())
+}
+
+#[tokio::test]
+async fn lease_is_held_with_a_password_tls_and_a_private_ca() {
+    if !may_own_servers() {
+        return;
+    }
+    let authority = Authority::new();
+    let settings = Server::builder()
+        .password("admin")
+        .config(&locker("right", &[]));
+    let tls = TlsServer::start_with(
+        settings,
+        &authority,
+        &authority.identity("127.0.0.1"),
+        false,
+    );
+    let ca_file = std::env::temp_dir().join(unique("redlock-ca"));
+    std::fs::write(&ca_file, authority.certificate()).unwrap();
+
+    set_urls([format!("rediss://locker:right@{}", tls.address())]);
+    let manager = tls::MANAGER(&ca_file);
+    std::fs::remove_file(&ca_file).unwrap();
+
+    let lock = manager.unwrap().lock("lock:a");
+    let _lease = lock.acquire_within(HANG_LIMIT).await.unwrap();
+    assert!(tls.server.get("lock:a").is_some());
+}
 
 #[tokio::test]
 async fn lease_is_held_through_an_existing_client_or_connection_manager() {

@@ -1,7 +1,8 @@
 //! The listing of the chapter on fencing.
 
-use redlock_tests::manual::commands;
-use redlock_tokio::{MemoryServer, Tokio};
+use redlock_tests::harness::{Cluster, HANG_LIMIT, may_own_servers};
+use redlock_tests::manual::{code_blocks, commands};
+use redlock_tokio::{Config, Manager, MemoryServer, Tokio};
 
 use super::hello::OUTPUT;
 
@@ -18,4 +19,22 @@ async fn late_write_is_rejected_in_each_run() {
 
     paused_holder::run(&server).await;
     assert_eq!(OUTPUT.take(), printed.replace('2', "4").replace('1', "3"));
+}
+
+#[tokio::test]
+async fn names_of_the_lock_and_its_counter_work_on_a_cluster() {
+    if !may_own_servers() {
+        return;
+    }
+    let page = super::chapter("guide/4-fencing");
+    let (_, code) = code_blocks(&page).find(|block| block.0 == "rust").unwrap();
+    let mut names = code.split('"').filter(|text| text.starts_with("lock:"));
+    let (resource, counter) = (names.next().unwrap(), names.next().unwrap());
+    let cluster = Cluster::start();
+    let manager = Manager::single(cluster.url(), Config::default()).unwrap();
+
+    let lock = manager.lock(resource).fencing(counter);
+    let lease = lock.acquire_within(HANG_LIMIT).await.unwrap();
+
+    assert!(lease.fencing_token().is_some());
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use redlock_tests::manual::commands;
-use redlock_tokio::{MemoryServer, Tokio};
+use redlock_tokio::{Config, Manager, MemoryServer, Renewal, Tokio};
 
 use super::hello::OUTPUT;
 
@@ -29,4 +29,18 @@ async fn lock_renewal_and_loss_print_what_the_chapter_shows() {
         server.remove("lock:hello");
     });
     assert_eq!(OUTPUT.take(), lost);
+}
+
+#[tokio::test(start_paused = true)]
+async fn config_renews_a_lock_that_has_no_settings_of_its_own() -> anyhow::Result<()> {
+    let server = MemoryServer::new(Tokio::default());
+    let manager = Manager::single(&server, fragment!("guide/1-first-lock": 4))?;
+    let lease = manager.lock("lock:hello").acquire().await?;
+
+    lease
+        .run(tokio::time::sleep(Duration::from_secs(60)))
+        .await?;
+
+    assert!(lease.valid_for() < Duration::from_secs(10));
+    Ok(())
 }

@@ -14,9 +14,9 @@ in_memory!("guide/2-holding-a-lease":
     acquired = 0,
     in_a_struct = 1,
     extended = 3,
-    on_a_thread = 4,
-    acquired_twice = 5,
-    locking_nothing = 6,
+    acquired_twice = 4,
+    on_a_thread = 10,
+    locking_nothing = 11,
 );
 as_process!("guide/2-holding-a-lease": selecting = 2);
 

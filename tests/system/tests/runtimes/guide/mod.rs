@@ -7,6 +7,20 @@ macro_rules! include_examples {
     };
 }
 
+/// Includes an example that has no function, as an expression.
+macro_rules! fragment {
+    ($chapter:literal: $number:literal) => {
+        include!(concat!(
+            std::env!("OUT_DIR"),
+            "/",
+            $chapter,
+            "/",
+            $number,
+            ".rs"
+        ))
+    };
+}
+
 #[macro_use]
 mod hello;
 
@@ -16,6 +30,8 @@ mod fencing;
 mod first_lock;
 mod holding;
 mod leader;
+mod outage;
+mod outliving;
 mod process;
 mod queue_worker;
 mod redlock_mode;
