@@ -7,23 +7,33 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use redlock_tokio::{Config, Error, Manager, Renewal};
 
+async fn ship_order(manager: &Manager, order: i64) -> anyhow::Result<()> {
+    let lock = manager
+        .lock(format!("lock:{{orders}}:{order}")) // such as lock:{orders}:42
+        .auto_renew(Renewal::ThirdOfTtl);
+    // If the client disconnects, the task keeps the lease until the work has ended.
+    let task = tokio::spawn(async move {
+        lock.run(async |_lease| tokio::time::sleep(Duration::from_secs(5)).await)
+            .await
+    });
+    // Without `map_err`, the downcast in `ship` would find no `Error`.
+    task.await?.map_err(Error::from)?;
+    Ok(())
+}
+
 async fn ship(
     State(manager): State<Manager>,
     Path(order): Path<i64>,
 ) -> (StatusCode, &'static str) {
-    let lock = manager
-        .lock(format!("lock:{{orders}}:{order}")) // such as lock:{orders}:42
-        .auto_renew(Renewal::ThirdOfTtl);
-    let shipped = lock
-        .run(async |_lease| tokio::time::sleep(Duration::from_secs(5)).await)
-        .await;
-    match shipped.map_err(Error::from) {
-        Ok(()) => (StatusCode::OK, "shipped\n"),
-        Err(Error::NotAcquired(failure)) if failure.is_taken() => {
+    let Err(error) = ship_order(&manager, order).await else {
+        return (StatusCode::OK, "shipped\n");
+    };
+    match error.downcast_ref::<Error>() {
+        Some(Error::NotAcquired(failure)) if failure.is_taken() => {
             (StatusCode::CONFLICT, "in progress\n")
         }
-        Err(error) => {
-            eprintln!("{error}");
+        _ => {
+            eprintln!("{error:#}");
             (StatusCode::SERVICE_UNAVAILABLE, "try again later\n")
         }
     }

@@ -9,7 +9,9 @@ use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse, Response};
 use deadpool_postgres::{Pool, PoolError, tokio_postgres};
 use redlock_tokio::{Error, Lease, Lock, Manager, Renewal, RunError};
+use tokio::task::JoinError;
 use tokio::time::sleep;
+use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
 /// Returns the lock that all handlers take for an order.
@@ -26,17 +28,22 @@ pub(crate) fn lock_of(manager: &Manager, order: i64) -> Lock {
 }
 
 pub(crate) async fn ship(
-    State((manager, database)): State<(Manager, Pool)>,
+    State((manager, database, tasks)): State<(Manager, Pool, TaskTracker)>,
     Path(order): Path<i64>,
 ) -> Result<String, NotShipped> {
-    match lock_of(&manager, order)
-        .run(async |lease| work(&database, order, lease).await)
-        .await
-    {
-        // In both cases the work has finished, and `done` is its result.
-        Ok(done) | Err(RunError::LostMeanwhile { done, .. }) => done?,
-        Err(error) => return Err(NotShipped::Lease(error.into())),
-    }
+    let task = tasks.spawn(async move {
+        let result = lock_of(&manager, order)
+            .run(async |lease| work(&database, order, lease).await)
+            .await;
+        let shipped = match result {
+            // In both cases the work has finished, and `done` is its result.
+            Ok(done) | Err(RunError::LostMeanwhile { done, .. }) => done,
+            Err(error) => Err(NotShipped::Lease(error.into())),
+        };
+        // After a disconnect, only the task sees the error.
+        shipped.inspect_err(|error| warn!("not shipped: {error}"))
+    });
+    task.await??;
     Ok(format!("order {order} is shipped\n"))
 }
 
@@ -91,6 +98,8 @@ pub(crate) enum NotShipped {
     Stale,
     #[error("no such order")]
     NoSuchOrder,
+    #[error("{0}")]
+    Panicked(#[from] JoinError),
     // `Display` of these two leaves out the cause.
     #[error("no connection to the database: {0:?}")]
     Pool(#[from] PoolError),
@@ -101,7 +110,6 @@ pub(crate) enum NotShipped {
 impl IntoResponse for NotShipped {
     fn into_response(self) -> Response {
         // The error names the servers. That is for the log, and not for the client.
-        warn!("not shipped: {self}");
         let unavailable = StatusCode::SERVICE_UNAVAILABLE;
         let (status, text) = match self {
             Self::NoSuchOrder => return StatusCode::NOT_FOUND.into_response(),
@@ -115,7 +123,7 @@ impl IntoResponse for NotShipped {
                 (unavailable, "stopped, and may be half done\n")
             }
             // A setting that cannot work, for example. It would fail again.
-            Self::Lease(_) | Self::LargeToken(_) => {
+            Self::Lease(_) | Self::LargeToken(_) | Self::Panicked(_) => {
                 return StatusCode::INTERNAL_SERVER_ERROR.into_response();
             }
         };

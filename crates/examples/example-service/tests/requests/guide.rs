@@ -1,5 +1,6 @@
 //! What the chapter of the guide prints and says, with a real PostgreSQL.
 
+use std::net::TcpStream;
 use std::process::Command;
 use std::thread;
 
@@ -7,9 +8,9 @@ use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers, own_servers, w
 use redlock_tests::manual::{assert_output, code_blocks, commands, locker};
 use rustix::process::Signal;
 
-use crate::database::query;
+use crate::database::{Blocker, query};
 use crate::log::Log;
-use crate::service::{Service, key_of};
+use crate::service::{Service, hang_up, key_of};
 
 const PAGE: &str = include_str!("../../../../../docs/recipes/http-service.md");
 
@@ -23,7 +24,6 @@ fn printed_code_is_that_of_the_service() {
         include_str!("../../minimal.rs"),
         include_str!("../../schema.sql"),
         include_str!("../../src/health.rs"),
-        include_str!("../../src/labels.rs"),
         include_str!("../../src/main.rs"),
         include_str!("../../src/orders.rs"),
     ];
@@ -79,6 +79,50 @@ fn requests_print_what_the_chapter_shows_with_the_documented_user() {
     let service = Service::start(&url, &log);
     run(&service, with_database);
     run(&service, health);
+}
+
+#[test]
+fn first_program_keeps_its_order_through_a_hang_up() {
+    let Some(nodes) = own_servers(1) else { return };
+    let program = env!("CARGO_BIN_EXE_minimal-service");
+    let service = Service::start_program(program, &nodes[0].url(), &Log::new());
+    let hang_up_and_ask_again = |order| {
+        let client = service.send(&format!("POST /orders/{order}/ship"));
+        wait_until("the order is locked", HANG_LIMIT, || {
+            nodes[0].get(&key_of(order)).is_some()
+        });
+        hang_up(client);
+        service.ship(order).status
+    };
+
+    // On a slow machine, the work may be over before the second request.
+    assert!((1..5).any(|order| hang_up_and_ask_again(order) == 409));
+}
+
+#[test]
+fn slow_statement_keeps_its_order_through_a_hang_up_and_a_stop() {
+    let Some(nodes) = own_servers(1) else { return };
+    let log = Log::new();
+    let [first, second] = [(); 2].map(|()| Service::start(&nodes[0].url(), &log));
+    let slow = Blocker::start("TRIGGER slow BEFORE UPDATE OF state ON orders");
+
+    let client = first.send("POST /orders/7/ship");
+    log.next("packing");
+    slow.wait_for(1);
+    hang_up(client);
+    assert_eq!(second.ship(7).status, 409);
+
+    first.signal(Signal::TERM);
+    wait_until("no new requests", HANG_LIMIT, || {
+        TcpStream::connect(&first.address).is_err()
+    });
+    assert_eq!(second.ship(7).status, 409);
+
+    drop(slow);
+    first.finish();
+    assert_eq!(column("state", 7), "shipped");
+    assert_eq!(second.ship(7).status, 200);
+    assert!(!log.so_far().contains("packing"));
 }
 
 #[test]
