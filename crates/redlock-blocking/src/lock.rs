@@ -76,9 +76,11 @@ impl Lock {
     /// Acquires a lease, runs `work`, and releases the lease, whatever the work returns.
     ///
     /// A closure cannot be stopped, so it runs to its end even if the lease is lost. Call
-    /// [`lease.check()?`](Lease::check) between its steps.
+    /// [`lease.check()?`](Lease::check) between its steps. The lease is released when the closure
+    /// returns, so wait inside it for each thread and child process, and commit inside it.
     ///
-    /// If `?` does not compile, write `.map_err(Error::from)?`. [`RunError`] says why.
+    /// Write `.map_err(Error::from)?` if `?` does not compile, or if a caller downcasts the error
+    /// to an [`Error`]. [`RunError`] says why.
     ///
     /// # Errors
     /// - [`RunError::Lease`], as for [`acquire`](Self::acquire). The work did not run.

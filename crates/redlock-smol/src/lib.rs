@@ -43,11 +43,12 @@
 //!
 //! # What is guaranteed, and what is not
 //!
-//! A lease is held if a quorum has granted it and its validity is not over. The validity counts
-//! from before the first command was sent. Until its end, no other client of the same nodes holds
-//! the lease, if the nodes keep their data and all clocks run equally fast to within the drift
-//! factor. A process that was paused does not know that. If two holders would do harm, let the
-//! protected resource check [`Lease::fencing_token`].
+//! While a lease is valid, no other client of the same nodes holds it. That needs nodes that keep
+//! their data, and clocks whose rates differ by at most the drift factor, 1 % by default.
+//!
+//! A lease does not stop a write that comes too late. A paused process can resume after its lease
+//! has expired, and a request can still be under way when its lease ends. If that would do harm,
+//! let your database check [`Lease::fencing_token`].
 
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
@@ -109,7 +110,7 @@ pub type Manager = redlock_driver::Manager<Smol>;
 /// are two ways to acquire it:
 ///
 /// - [`run`](crate::Lock::run) acquires a lease, runs a closure, and releases the lease. If the
-///   lease is lost, it cancels the closure. Use it if the work is one async block.
+///   lease is lost, it cancels the closure. This is the usual case.
 /// - [`acquire`](crate::Lock::acquire) returns the [`Lease`]. Use it if the lease
 ///   must live in a struct or move to a thread, or if the work must clean up after a loss.
 ///

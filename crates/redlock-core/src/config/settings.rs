@@ -98,7 +98,8 @@ impl Config {
         self.ttl
     }
 
-    /// Returns how many attempts an acquire makes. Attempts that hints cause do not count.
+    /// Returns how many attempts an acquire makes. If a waiting caller learns that the resource may
+    /// be free, it makes an extra attempt, which does not count.
     #[must_use]
     pub const fn attempts(&self) -> NonZeroU32 {
         self.attempts

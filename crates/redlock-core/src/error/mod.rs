@@ -68,8 +68,7 @@ pub enum Error {
     /// the other nodes expire with their ttl, which may be before the end of `hold_at_least`.
     #[error("not known to be released: {0}")]
     NotReleased(QuorumError),
-    /// Fencing was requested on several independent nodes or by the clock, and the transport does
-    /// not support it.
+    /// The nodes cannot give the kind of fencing token that the lock asks for.
     #[error(transparent)]
     FencingUnsupported(#[from] FencingUnsupported),
     /// A setting cannot work. No command was sent, except that a failed `hand_over` releases its
@@ -172,8 +171,13 @@ impl NotAcquired {
         )
     }
 
-    /// Whether too few nodes could be reached, and no node said that another client has the
+    /// Whether too few nodes gave a usable reply, and no node said that another client has the
     /// resource.
+    ///
+    /// **This does not prove an outage.** It is also true if the nodes refuse the login, or reply
+    /// with an error such as `NOPERM` or `OOM`. To tell these cases apart, read the
+    /// [`CauseKind`](crate::CauseKind) of each fault in [`quorum`](Self::quorum), as in
+    /// `docs/errors.md#an-outage-or-a-wrong-password`.
     #[must_use]
     pub const fn is_unreachable(&self) -> bool {
         matches!(
@@ -240,7 +244,8 @@ pub enum NotAcquiredReason {
     /// Another client has the key at so many nodes that no quorum is left.
     #[error("locked by another client")]
     Taken,
-    /// Too few nodes replied, and none of them said that the key is taken.
+    /// Too few nodes gave a usable reply, and none of them said that the key is taken. A refused
+    /// login or an error of the server is no usable reply.
     #[error("too few usable answers from Redis")]
     Unreachable,
     /// Refusals and faults together prevented a quorum: some nodes are down and another client has
@@ -365,8 +370,11 @@ impl From<LossReason> for Error {
     }
 }
 
-/// Fencing was requested on several independent nodes or by the clock, and this transport cannot
-/// propose numbers.
+/// The nodes cannot give the kind of fencing token that the lock asks for.
+///
+/// On etcd, the cause is `fencing_by_clock`, so turn that off. A transport of your own gets this
+/// error for `fencing_by_clock` and for fencing in Redlock mode, unless it implements
+/// `send_with_extras` and returns true from `supports_extras`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 #[expect(
     clippy::exhaustive_structs,

@@ -31,7 +31,7 @@ use crate::wait::AcquireMode;
 /// are two ways to acquire it:
 ///
 /// - [`run`](crate::Lock::run) acquires a lease, runs a closure, and releases the lease. If the
-///   lease is lost, it cancels the closure. Use it if the work is one async block.
+///   lease is lost, it cancels the closure. This is the usual case.
 /// - [`acquire`](crate::Lock::acquire) returns the [`Lease`]. Use it if the lease
 ///   must live in a struct or move to a thread, or if the work must clean up after a loss.
 ///
@@ -95,17 +95,28 @@ impl<R: Runtime> Lock<R> {
     /// is returned as it is, even if that is an error. A release that reached too few nodes is only
     /// logged, because the lease was held until the work had ended.
     ///
-    /// In a spawned task, write the work as an `async` closure (`async |lease| ..`). A plain
-    /// closure that returns a future needs the type of its parameter (`|_: &Lease| async { .. }`),
-    /// or the compiler says "not general enough".
-    ///
-    /// If `?` does not compile, write `.map_err(Error::from)?`. [`RunError`] says why.
-    ///
     /// # Cancel safety
     /// Dropping the future drops the work, and releases the lease in the background. An HTTP server
-    /// does that when its client disconnects. **Threads and tasks that the work has spawned go on
-    /// without the lease.** So do not call `spawn_blocking` or `spawn` inside `run`. Acquire the
-    /// lease, and move it to the thread:
+    /// does that when its client disconnects. **What the work has started elsewhere goes on without
+    /// the lease**: a statement or request that it has sent, a child process, a task or a thread.
+    /// The same happens if the lease is lost. The guide has the cure for each, in
+    /// `docs/guide/2-holding-a-lease.md#work-that-outlives-its-lease`.
+    ///
+    /// If the work writes to a database or another service, spawn the whole call. The task then
+    /// keeps the lease until the work has ended, even if its caller is dropped:
+    ///
+    /// ```
+    /// # use redlock_driver::{Error, Lock, Runtime};
+    /// # async fn insert_payment() {}
+    /// # async fn example<R: Runtime>(lock: Lock<R>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let task = tokio::spawn(async move { lock.run(async |_lease| insert_payment().await).await });
+    /// task.await?.map_err(Error::from)?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// Do not call `spawn_blocking` or `spawn` inside `run`. Acquire the lease, and move it to the
+    /// thread:
     ///
     /// ```
     /// # use redlock_driver::{Lock, Renewal, Runtime};
@@ -132,6 +143,57 @@ impl<R: Runtime> Lock<R> {
     ///   last step blocked the thread. Repeat it only if it is safe to do twice.
     /// - [`RunError::LostMeanwhile`], with the result of the work, if the release found that the
     ///   lease was already lost.
+    ///
+    /// Write `.map_err(Error::from)?` if `?` does not compile, or if a caller downcasts the error
+    /// to an [`Error`]. [`RunError`] says why.
+    ///
+    /// # Errors of the compiler
+    /// The work must be an async closure, with `async` before its parameter:
+    ///
+    /// ```
+    /// # async fn work() {}
+    /// # async fn example<R: redlock_driver::Runtime>(lock: redlock_driver::Lock<R>) {
+    /// let result = lock.run(async |_lease| work().await).await;
+    /// # }
+    /// ```
+    ///
+    /// For a plain closure that returns a future, the compiler says "implementation of
+    /// `AsyncFnOnce` is not general enough":
+    ///
+    /// ```compile_fail
+    /// # async fn work() {}
+    /// # async fn example<R: redlock_driver::Runtime>(lock: redlock_driver::Lock<R>) {
+    /// let result = lock.run(|_lease| async { work().await }).await;
+    /// # }
+    /// ```
+    ///
+    /// A function that passes its caller's work on to `run` may have to return a future that is
+    /// `Send`, as a method under `async_trait` does. If it takes an `impl AsyncFnOnce`, the
+    /// compiler says "future cannot be sent between threads safely":
+    ///
+    /// ```compile_fail
+    /// # use futures_util::future::BoxFuture;
+    /// # use redlock_driver::{Error, Lock, Runtime};
+    /// fn locked<R: Runtime>(
+    ///     lock: Lock<R>,
+    ///     work: impl AsyncFnOnce() + Send + 'static,
+    /// ) -> BoxFuture<'static, Result<(), Error>> {
+    ///     Box::pin(async move { Ok(lock.run(async |_lease| work().await).await?) })
+    /// }
+    /// ```
+    ///
+    /// Take a future, or a closure that returns one:
+    ///
+    /// ```
+    /// # use futures_util::future::BoxFuture;
+    /// # use redlock_driver::{Error, Lock, Runtime};
+    /// fn locked<R: Runtime, F: Future<Output = ()> + Send>(
+    ///     lock: Lock<R>,
+    ///     work: impl FnOnce() -> F + Send + 'static,
+    /// ) -> BoxFuture<'static, Result<(), Error>> {
+    ///     Box::pin(async move { Ok(lock.run(async |_lease| work().await).await?) })
+    /// }
+    /// ```
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Lease<R>) -> T) -> Result<T, RunError<T>> {
         self.acquire().await?.run_and_release(work).await
     }
@@ -140,7 +202,8 @@ impl<R: Runtime> Lock<R> {
     /// [`acquire_within`](Self::acquire_within) does. `patience` does not limit the work.
     ///
     /// # Cancel safety
-    /// As for [`run`](Self::run).
+    /// As for [`acquire_within`](Self::acquire_within) while it waits, and then as for
+    /// [`run`](Self::run).
     ///
     /// # Errors
     /// As for [`run`](Self::run).
@@ -232,7 +295,9 @@ impl<R: Runtime> Lock<R> {
     /// time, and for at least one operation timeout.
     ///
     /// # Cancel safety
-    /// As for [`acquire`](Self::acquire).
+    /// As for [`acquire`](Self::acquire). A call that is dropped loses its place in the line, and a
+    /// new call begins at the end of it. So a `select!` loop that makes a new call in each round
+    /// may never get a busy lock. Pin one call before the loop, and poll that.
     ///
     /// # Errors
     /// As for [`acquire`](Self::acquire). The reason is

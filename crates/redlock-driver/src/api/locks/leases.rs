@@ -84,8 +84,9 @@ impl<R: Runtime> Leases<R> {
     /// point.
     ///
     /// # Cancel safety
-    /// Dropping the future drops the work. The leases stay as they are. Threads and tasks that the
-    /// work has spawned go on, so they must own the leases: see [`Lock::run`](crate::Lock::run).
+    /// Dropping the future drops the work. The leases stay as they are. What the work has started
+    /// elsewhere goes on, such as a request, a child process or a task: see
+    /// [`Lock::run`](crate::Lock::run).
     ///
     /// # Errors
     /// A [`PartError`] with [`Error::LockLost`] if a lease was lost before the work had ended, or

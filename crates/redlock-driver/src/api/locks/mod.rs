@@ -118,7 +118,8 @@ impl<R: Runtime> Locks<R> {
     /// Acquires all leases, and tries for this long. With zero it makes one attempt for each.
     ///
     /// # Cancel safety
-    /// As for [`acquire`](Self::acquire).
+    /// As for [`acquire`](Self::acquire). A call that is dropped loses its place in the line: see
+    /// [`Lock::acquire_within`].
     ///
     /// # Errors
     /// As for [`acquire`](Self::acquire).
@@ -172,11 +173,12 @@ impl<R: Runtime> Locks<R> {
     /// If one of the leases is lost, the work is dropped at an await point. A release that reached
     /// too few nodes is only logged, because the leases were held until the work had ended.
     ///
-    /// In a spawned task, write the work as an `async` closure (`async |leases| ..`).
+    /// Write the work as an async closure (`async |leases| ..`), as for [`Lock::run`].
     ///
     /// # Cancel safety
-    /// Dropping the future drops the work, and releases the leases in the background. Threads and
-    /// tasks that the work has spawned go on, so they must own the leases: see [`Lock::run`].
+    /// Dropping the future drops the work, and releases the leases in the background. What the work
+    /// has started elsewhere goes on without the leases, such as a request, a child process or a
+    /// task: see [`Lock::run`].
     ///
     /// # Errors
     /// - [`LocksRunError::Lease`], as for [`acquire`](Self::acquire), or with [`Error::LockLost`]

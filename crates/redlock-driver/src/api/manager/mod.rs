@@ -71,6 +71,15 @@ impl<R: Runtime> Manager<R> {
     /// let order = manager.lock(format!("orders:{id}"));
     /// # }
     /// ```
+    ///
+    /// For a `&String`, the compiler says "the trait bound `Arc<str>: From<&String>` is not
+    /// satisfied":
+    ///
+    /// ```compile_fail,E0277
+    /// # fn example<R: redlock_driver::Runtime>(manager: redlock_driver::Manager<R>, name: String) {
+    /// let report = manager.lock(&name);
+    /// # }
+    /// ```
     // With any bound that accepts `&String` too, the compiler cannot infer the type of
     // `lock(name.as_ref())`.
     pub fn lock(&self, resource: impl Into<Arc<str>>) -> Lock<R> {
