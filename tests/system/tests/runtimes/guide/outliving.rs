@@ -47,6 +47,10 @@ async fn task_that_uses_the_lease_holds_it() {
 }
 
 #[tokio::test(start_paused = true)]
+#[expect(
+    clippy::async_yields_async,
+    reason = "the tasks must outlive the code that starts them"
+)]
 async fn task_that_does_not_use_the_lease_works_without_it() {
     struct Job {
         _lease: Lease,

@@ -11,7 +11,7 @@ use axum::middleware::{Next, from_fn};
 use axum::routing::get;
 use futures_util::StreamExt as _;
 use redlock_tests::harness::{HANG_LIMIT, own_servers, wait_until};
-use redlock_tokio::{Config, Error, Lock, Manager, MemoryServer, Renewal, Tokio};
+use redlock_tokio::{Config, Error, Lease, Lock, Manager, MemoryServer, Renewal, Tokio};
 use tokio::time::sleep;
 
 use super::{HttpServer, patient_manager, status_of};
@@ -128,17 +128,17 @@ async fn stream_that_is_not_read_keeps_the_lease_unless_max_hold_is_set() {
 async fn task_that_returns_the_lease_holds_it_for_its_write_and_for_the_stream() {
     let server = MemoryServer::new(Tokio::default());
     let lock = renewed_lock(&server);
-    let write = async || {
-        let lease = lock.acquire().await.unwrap();
+    let write = |lease: Lease| {
         tokio::spawn(async move { lease.run(sleep(PAGE_TIME)).await.map(|()| lease) })
     };
 
-    let for_the_stream = write().await.await.unwrap().unwrap();
+    let task = write(lock.acquire().await.unwrap());
+    let for_the_stream = task.await.unwrap().unwrap();
     assert!(lock.try_acquire().await.is_err());
     drop(for_the_stream);
 
     // A disconnect drops the handle of the task.
-    drop(write().await);
+    drop(write(lock.acquire().await.unwrap()));
     sleep(PAGE_TIME / 2).await;
     assert!(server.get(RESOURCE).is_some());
     sleep(PAGE_TIME).await;
