@@ -203,7 +203,7 @@ pub type Lock = redlock_driver::Lock<Smol>;
 /// then. Dropping the lease deletes the key in the background: `drop` never waits for I/O, and
 /// reports nothing.
 ///
-/// **A manager is not refused by a lease that its program has dropped.** Once `drop` has returned,
+/// **You can acquire a resource again right after you have dropped its lease.** Once `drop` has returned,
 /// or a future that acquires or holds the lease has been dropped, later calls of the same manager
 /// and its clones see the resource as free. That holds on any thread and in both modes, as long as
 /// the nodes reply in time. There are exceptions:
@@ -217,7 +217,8 @@ pub type Lock = redlock_driver::Lock<Smol>;
 ///
 /// The background work ends with the runtime. So await `release` or
 /// [`Manager::close`](crate::Manager::close) at the end of a program, or the key may stay until its
-/// ttl has passed.
+/// ttl has passed. Await `release` also if you leave one of the manager's runtimes idle: the delete
+/// of a lease that is dropped on a plain thread may wait for that runtime.
 ///
 /// # If the runtime stops, or the process forks
 ///
