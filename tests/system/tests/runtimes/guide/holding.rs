@@ -15,8 +15,8 @@ in_memory!("guide/2-holding-a-lease":
     in_a_struct = 1,
     extended = 3,
     acquired_twice = 4,
-    on_a_thread = 10,
-    locking_nothing = 11,
+    on_a_thread = 11,
+    locking_nothing = 12,
 );
 as_process!("guide/2-holding-a-lease": selecting = 2);
 

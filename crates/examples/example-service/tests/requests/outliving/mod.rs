@@ -20,6 +20,7 @@ fn listings_are_those_of_the_guide() {
         include_str!("listings/insert_payment.rs"),
         include_str!("listings/pay.rs"),
         include_str!("listings/receipt.rs"),
+        include_str!("listings/write_first.rs"),
     ] {
         assert!(
             code_blocks(page).any(|(_, code)| code == listing),

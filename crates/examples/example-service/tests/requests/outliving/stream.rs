@@ -12,7 +12,7 @@ use axum::routing::get;
 use futures_util::StreamExt as _;
 use redlock_tests::harness::{HANG_LIMIT, own_servers, wait_until};
 use redlock_tokio::{Config, Error, Lease, Lock, Manager, MemoryServer, Renewal, Tokio};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{HttpServer, patient_manager, status_of};
 use crate::service::{Reply, send};
@@ -25,6 +25,12 @@ const GET: &str = "GET /receipt";
 const PAGE_TIME: Duration = Duration::from_secs(3_600);
 
 include!("listings/receipt.rs");
+include!("listings/write_first.rs");
+
+async fn write(_order: i64) -> anyhow::Result<()> {
+    sleep(PAGE_TIME).await;
+    Ok(())
+}
 
 async fn render(_order: i64, page: u32) -> String {
     if page > 1 {
@@ -128,18 +134,15 @@ async fn stream_that_is_not_read_keeps_the_lease_unless_max_hold_is_set() {
 async fn task_that_returns_the_lease_holds_it_for_its_write_and_for_the_stream() {
     let server = MemoryServer::new(Tokio::default());
     let lock = renewed_lock(&server);
-    let write = |lease: Lease| {
-        tokio::spawn(async move { lease.run(sleep(PAGE_TIME)).await.map(|()| lease) })
-    };
 
-    let task = write(lock.acquire().await.unwrap());
-    let for_the_stream = task.await.unwrap().unwrap();
+    let for_the_stream = write_first(&lock, ORDER).await.unwrap();
     assert!(lock.try_acquire().await.is_err());
     drop(for_the_stream);
 
-    // A disconnect drops the handle of the task.
-    drop(write(lock.acquire().await.unwrap()));
-    sleep(PAGE_TIME / 2).await;
+    // A disconnect drops the future of the handler.
+    let cancelled = timeout(PAGE_TIME / 4, write_first(&lock, ORDER)).await;
+    assert!(cancelled.is_err());
+    sleep(PAGE_TIME / 4).await;
     assert!(server.get(RESOURCE).is_some());
     sleep(PAGE_TIME).await;
     assert_eq!(server.get(RESOURCE), None);
