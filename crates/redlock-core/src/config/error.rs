@@ -58,8 +58,8 @@ pub enum ConfigError {
     /// The lock and its fencing counter are on different shards of a Redis Cluster.
     #[error(
         "on a cluster {resource:?} (slot {resource_slot}) and {fencing_key:?} (slot {fencing_slot}) \
-         must share a slot: give both the same {{tag}}, such as \"{{{resource}}}\" and \
-         \"{{{resource}}}:fence\""
+         must share a slot: give both the same {{tag}}, as in \"lock:{{orders}}\" and \
+         \"lock:{{orders}}:fence\""
     )]
     CrossSlot {
         /// The lock's key.
