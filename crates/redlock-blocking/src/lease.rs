@@ -53,7 +53,7 @@ use crate::lost::Lost;
 /// Dropping the lease deletes the key in the background, and reports nothing. `drop` waits for that
 /// only if the lease is the last handle of its [`Manager`](crate::Manager).
 ///
-/// **A manager is not refused by a lease that its program has dropped.** Once `drop` has returned,
+/// **You can acquire a resource again right after you have dropped its lease.** Once `drop` has returned,
 /// later calls of the same manager and its clones see the resource as free. That holds on any
 /// thread and in both modes, as long as the nodes reply in time. There are exceptions:
 ///

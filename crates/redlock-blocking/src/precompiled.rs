@@ -1,5 +1,5 @@
 //! Compiles the driver's Redis client for this runtime, so that a program does not compile it again
-//! after each edit. "Build time" in `docs/internals/architecture.md` says how that works.
+//! after each edit. `docs/internals/architecture.md#build-time` says how that works.
 //!
 //! The code of leases needs nothing here, because the methods of this crate that call it are not
 //! generic.

@@ -217,8 +217,9 @@ pub type Lock = redlock_driver::Lock<Smol>;
 ///
 /// The background work ends with the runtime. So await `release` or
 /// [`Manager::close`](crate::Manager::close) at the end of a program, or the key may stay until its
-/// ttl has passed. Await `release` also if you leave one of the manager's runtimes idle: the delete
-/// of a lease that is dropped on a plain thread may wait for that runtime.
+/// ttl has passed. Await `release` also if the manager has used a runtime that no longer runs, such
+/// as a current-thread runtime outside of `block_on`: the delete of a lease that is dropped on a
+/// plain thread may wait for that runtime.
 ///
 /// # If the runtime stops, or the process forks
 ///

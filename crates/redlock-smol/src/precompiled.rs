@@ -1,5 +1,5 @@
 //! Compiles the driver's generic code for this runtime, so that a program does not compile it again
-//! after each edit. "Build time" in `docs/internals/architecture.md` says how that works.
+//! after each edit. `docs/internals/architecture.md#build-time` says how that works.
 //!
 //! The adapters for tokio, smol and async-std have the same file.
 

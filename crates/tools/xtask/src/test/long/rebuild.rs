@@ -1,7 +1,7 @@
 //! Counts the functions that a release build of a small program compiles in the program's own crate.
 //!
-//! A user pays for them after each edit. Unlike a time, their number does not depend on the machine. "Build time" in
-//! `docs/internals/architecture.md` says what keeps it low.
+//! A user pays for them after each edit. Unlike a time, their number does not depend on the machine.
+//! `docs/internals/architecture.md#build-time` says what keeps it low.
 
 use std::path::Path;
 use std::{fs, io};
