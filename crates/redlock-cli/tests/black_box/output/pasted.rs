@@ -5,7 +5,7 @@ use std::process::Command;
 
 use redlock_tests::harness::{Server, may_own_servers, unique};
 
-use crate::support::{Files, Finished, call, run, shared};
+use crate::support::{Files, Finished, call, redlock, run, shared};
 
 #[test]
 #[ignore = "slow"]
@@ -99,4 +99,20 @@ fn passwords() {
     call(&url, &["list"]).assert(69, "put the password into REDLOCK_PASSWORD");
     call(&[format!("redis://locker@{}", server.address())], &["list"])
         .assert(64, "no password is given");
+}
+
+/// The library advises `Manager::redlock` for a list of URLs, which a user of the program cannot
+/// call.
+#[test]
+fn list_of_hosts_gets_no_advice_for_the_library() {
+    for nodes in [
+        "redis://127.0.0.1:1,127.0.0.1:2,127.0.0.1:3",
+        "redis://127.0.0.1:1/x,redis://127.0.0.1:2/x,redis://127.0.0.1:3/x",
+        "redis://127.0.0.1:1;redis://127.0.0.1:2",
+        "redis+unix://run,old/redis.sock",
+    ] {
+        let refused = Finished::of(redlock().args(["list", "--node", nodes]));
+        assert_eq!(refused.code, 64, "{refused:?}");
+        assert!(!refused.stderr.contains("Manager"), "{refused:?}");
+    }
 }

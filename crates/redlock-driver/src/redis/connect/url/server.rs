@@ -37,9 +37,13 @@ pub(crate) fn node_name(client: &Client) -> Arc<str> {
 /// [`ConfigError::InvalidNode`] if the URL cannot be used. It names the host only if it is certain
 /// which part is the host, and never shows a part that may be a credential.
 pub(crate) fn parse_url(url: &str) -> Result<Client, ConfigError> {
-    let invalid = |reason: &str| ConfigError::InvalidNode {
-        node: redacted(url).into(),
-        reason: reason.into(),
+    let invalid = |reason: &str| {
+        // In a list, the next URL looks like a fault in the password or the database of the first.
+        let reason = if is_list(url) { SEVERAL_HOSTS } else { reason };
+        ConfigError::InvalidNode {
+            node: redacted(url).into(),
+            reason: reason.into(),
+        }
     };
 
     let lower_case = url.trim_start().to_ascii_lowercase();
@@ -53,9 +57,7 @@ pub(crate) fn parse_url(url: &str) -> Result<Client, ConfigError> {
         return Err(invalid(DELIMITER));
     }
     if has_several_hosts(url) {
-        return Err(invalid(
-            "this URL takes one host: for several, write redis+cluster://HOSTS or redis+sentinel://HOSTS/NAME",
-        ));
+        return Err(invalid(SEVERAL_HOSTS));
     }
 
     let client = Client::open(url).map_err(|error| match reason(&error.to_string()) {
@@ -160,7 +162,23 @@ pub(super) fn has_delimiter_in_credentials(url: &str) -> bool {
             .is_some_and(|end| rest[end..].contains('@'))
 }
 
+/// Returns whether a further URL follows the first, behind a comma or white space.
+fn is_list(url: &str) -> bool {
+    let is_separator = |letter: char| letter == ',' || letter.is_whitespace();
+    let further_parts = url.trim().split(is_separator).skip(1);
+
+    further_parts
+        .filter_map(|part| part.split_once("://"))
+        .any(|(scheme, _)| SCHEMES.contains(&&*scheme.to_ascii_lowercase()))
+}
+
 fn has_several_hosts(url: &str) -> bool {
+    // A socket has no host, and its path may have commas.
+    let (scheme, _) = split(url, ':');
+    if scheme.to_ascii_lowercase().ends_with("unix") {
+        return false;
+    }
+
     let authority = url.split(['/', '?', '#']).nth(2);
     authority
         .and_then(|authority| authority.rsplit('@').next())
@@ -228,6 +246,9 @@ pub(super) const HIDDEN: &str = "(address withheld)";
 
 pub(super) const DELIMITER: &str =
     "user and password must not have / ? or # in a URL: write %2F, %3F, %23";
+
+const SEVERAL_HOSTS: &str = "this URL takes one host: for several, write redis+cluster://HOSTS or \
+    redis+sentinel://HOSTS/NAME, or give Manager::redlock one URL for each independent server";
 
 /// The schemes that the `redis` crate accepts.
 const SCHEMES: [&str; 7] = [
@@ -301,6 +322,25 @@ mod tests {
         assert!(error.contains("rediss://redis-a:6380"), "{error}");
         assert!(error.contains("TLS"), "{error}");
         assert!(!error.contains("hunter2"), "{error}");
+    }
+
+    #[test]
+    fn list_of_servers_is_refused_with_each_way_to_name_several() {
+        for list in [
+            "redis://a,redis://b,redis://c",
+            "redis://a,b,c",
+            "redis://a:6379, redis://b:6379, redis://c:6379",
+            "redis://a redis://b REDIS://c",
+            "redis://a/1,redis://b/1,redis://c/1",
+            "redis://u:hunter2@a,redis://u:hunter2@b,redis://u:hunter2@c",
+            "redis://a?protocol=resp3,redis://b?protocol=resp3",
+        ] {
+            let error = parse_url(list).unwrap_err().to_string();
+            for way in ["Manager::redlock", "redis+cluster://", "redis+sentinel://"] {
+                assert!(error.contains(way), "{list}: {error}");
+            }
+            assert!(!error.contains("hunter2"), "{list}: {error}");
+        }
     }
 
     #[test]
