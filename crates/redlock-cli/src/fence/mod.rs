@@ -65,7 +65,7 @@ pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
     }
 
     if let Some(remedy) = store.remedy(&counters) {
-        note(remedy);
+        note(&remedy);
     }
     Ok(Code::UNREACHABLE)
 }

@@ -1,91 +1,108 @@
 //! Splits a PEM file into its blocks. rustls skips a block whose first line it does not recognize,
-//! without an error, so it gets only blocks that were found here.
+//! without an error, so it would miss the second of two files that are joined without a newline.
 
 use std::io;
 use std::path::Path;
 
 use super::file::{self, SizeLimit};
 
-/// The blocks of a file, in their order.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The whole blocks of a file in their order, and the places that belong to none.
+#[derive(Debug, Default)]
 pub(super) struct PemFile {
+    text: String,
     blocks: Vec<Block>,
+    first_unfinished_block: Option<usize>,
     first_stray_marker: Option<usize>,
 }
 
 /// The lines from a `BEGIN` line to its `END` line.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug)]
 pub(super) struct Block {
     label: String,
     body: String,
+    line: usize,
 }
 
 impl PemFile {
-    /// Reads a file. Fails with [`io::ErrorKind::InvalidData`] if a block has no end.
     pub(super) fn read(path: &Path) -> io::Result<Self> {
         let bytes = file::read(path, MAX_SIZE)?;
+        Ok(Self::parse(&String::from_utf8_lossy(&bytes)))
+    }
 
-        Self::parse(&String::from_utf8_lossy(&bytes)).map_err(|line| {
-            let message = format!(
-                "it is not in PEM format at line {line}: each -----BEGIN line needs its \
-                 -----END line"
-            );
-            io::Error::new(io::ErrorKind::InvalidData, message)
-        })
+    /// Returns all lines, without the byte order mark of an editor and the indentation of YAML.
+    pub(super) fn text(&self) -> &[u8] {
+        self.text.as_bytes()
     }
 
     pub(super) fn blocks(&self) -> &[Block] {
         &self.blocks
     }
 
+    /// Returns the first `BEGIN` line whose block has no end.
+    pub(super) const fn first_unfinished_block(&self) -> Option<usize> {
+        self.first_unfinished_block
+    }
+
     /// Returns the first line that has a `BEGIN` or an `END` outside of all blocks. It may be an
     /// explanation, which RFC 7468 allows, or a part of a block that cannot be read.
-    pub(super) fn first_stray_marker(&self) -> Option<usize> {
+    pub(super) const fn first_stray_marker(&self) -> Option<usize> {
         self.first_stray_marker
     }
 
-    /// Returns the blocks, without the text between them.
-    pub(super) fn to_bytes(&self) -> Vec<u8> {
-        let mut text = String::new();
-        for Block { label, body } in &self.blocks {
-            text += &format!("{BEGIN}{label}{DASHES}\n{body}{END}{label}{DASHES}\n");
-        }
-        text.into_bytes()
-    }
-
-    /// Finds the blocks. Fails with the number of the line at which one lacks its end.
-    fn parse(text: &str) -> Result<Self, usize> {
+    fn parse(text: &str) -> Self {
         let mut file = Self::default();
-        // The block that has not ended yet, and the number of its first line.
-        let mut open: Option<(Block, usize)> = None;
+        // The block that has not ended yet.
+        let mut open = None;
 
-        for (number, line) in (1..).zip(text.lines()) {
+        for (number, line) in (1..).zip(text.trim_start_matches(BYTE_ORDER_MARK).lines()) {
+            file.text.extend([line.trim(), "\n"]);
+
             for piece in line.split('\r').flat_map(pieces) {
-                open = match (open, piece) {
-                    (None, Piece::Begin(label)) => Some((Block::new(label), number)),
-                    (None, Piece::Text(_)) => None,
-                    (None, Piece::End(_) | Piece::Damaged) => {
-                        file.first_stray_marker.get_or_insert(number);
-                        None
-                    }
-                    (Some((mut block, begun_at)), Piece::Text(text)) => {
-                        block.push_line(text);
-                        Some((block, begun_at))
-                    }
-                    (Some((block, _)), Piece::End(label)) if label == block.label => {
-                        file.blocks.push(block);
-                        None
-                    }
-                    (Some(_), Piece::Begin(_) | Piece::End(_) | Piece::Damaged) => {
-                        return Err(number);
-                    }
+                open = match open {
+                    None => file.add_outside_block(piece, number),
+                    Some(block) => file.add_to_block(block, piece, number),
                 };
             }
         }
 
-        match open {
-            Some((_, begun_at)) => Err(begun_at),
-            None => Ok(file),
+        if let Some(block) = open {
+            file.first_unfinished_block.get_or_insert(block.line);
+        }
+        file
+    }
+
+    /// Handles a piece between blocks. Returns the block that it begins, if any.
+    fn add_outside_block(&mut self, piece: Piece<'_>, line: usize) -> Option<Block> {
+        match piece {
+            Piece::Begin(label) => Some(Block::new(label, line)),
+            Piece::Text(_) => None,
+            Piece::End(_) | Piece::BeginBehindText(_) | Piece::Damaged => {
+                self.first_stray_marker.get_or_insert(line);
+                None
+            }
+        }
+    }
+
+    /// Handles a piece within `block`. Returns the block that is open afterwards, if any.
+    fn add_to_block(&mut self, mut block: Block, piece: Piece<'_>, line: usize) -> Option<Block> {
+        match piece {
+            Piece::Text(text) => {
+                block.body.extend([text, "\n"]);
+                Some(block)
+            }
+            Piece::End(label) if label == block.label => {
+                self.blocks.push(block);
+                None
+            }
+            // The next file was appended to one that is cut off. Its blocks are whole.
+            Piece::Begin(label) | Piece::BeginBehindText(label) => {
+                self.first_unfinished_block.get_or_insert(block.line);
+                Some(Block::new(label, line))
+            }
+            Piece::End(_) | Piece::Damaged => {
+                self.first_unfinished_block.get_or_insert(block.line);
+                None
+            }
         }
     }
 }
@@ -109,25 +126,35 @@ impl Block {
         self.label.ends_with(" PARAMETERS")
     }
 
-    fn new(label: &str) -> Self {
+    /// Returns the number of its `BEGIN` line.
+    pub(super) const fn line(&self) -> usize {
+        self.line
+    }
+
+    /// Returns the block in the form that rustls reads.
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
+        let Self { label, body, .. } = self;
+        format!("{BEGIN}{label}{DASHES}\n{body}{END}{label}{DASHES}\n").into_bytes()
+    }
+
+    fn new(label: &str, line: usize) -> Self {
         Self {
             label: label.to_owned(),
             body: String::new(),
+            line,
         }
-    }
-
-    fn push_line(&mut self, line: &str) {
-        self.body.push_str(line);
-        self.body.push('\n');
     }
 }
 
 /// A line, or a part of one.
+#[derive(Clone, Copy)]
 enum Piece<'a> {
     Begin(&'a str),
+    /// A `BEGIN` marker at the end of a line that has other text.
+    BeginBehindText(&'a str),
     End(&'a str),
     Text(&'a str),
-    /// A `BEGIN` or an `END` with other text around it, or in UTF-16.
+    /// Any other `BEGIN` or `END` with text around it, or one in UTF-16.
     Damaged,
 }
 
@@ -151,8 +178,10 @@ fn pieces(line: &str) -> Vec<Piece<'_>> {
     let letters = rest.replace('\0', "");
     let has_marker = letters.contains(BEGIN) || letters.contains(END);
 
-    pieces.push(match marker(rest, BEGIN) {
-        Some((label, "")) => Piece::Begin(label),
+    let (before, from_begin) = rest.split_at(rest.find(BEGIN).unwrap_or_default());
+    pieces.push(match marker(from_begin, BEGIN) {
+        Some((label, "")) if before.is_empty() => Piece::Begin(label),
+        Some((label, "")) => Piece::BeginBehindText(label),
         _ if has_marker => Piece::Damaged,
         _ => Piece::Text(rest),
     });
@@ -165,12 +194,13 @@ fn marker<'a>(text: &'a str, start: &str) -> Option<(&'a str, &'a str)> {
 }
 
 fn trim(text: &str) -> &str {
-    text.trim_matches(|letter: char| letter.is_whitespace() || letter == '\u{feff}')
+    text.trim_matches(|letter: char| letter.is_whitespace() || letter == BYTE_ORDER_MARK)
 }
 
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
+const BYTE_ORDER_MARK: char = '\u{feff}';
 
 const MAX_SIZE: SizeLimit = SizeLimit {
     bytes: 16 * 1_024 * 1_024,
@@ -183,6 +213,10 @@ mod tests {
 
     const ONE: &str = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----";
     const TWO: &str = "-----BEGIN PRIVATE KEY-----\nBBBB\nCCCC\n-----END PRIVATE KEY-----";
+
+    fn blocks(file: &PemFile) -> String {
+        String::from_utf8(file.blocks().iter().flat_map(Block::to_bytes).collect()).unwrap()
+    }
 
     #[test]
     fn both_blocks_are_found_however_they_are_joined() {
@@ -199,24 +233,28 @@ mod tests {
             clean.replace('\n', "\r\n    "),
             clean.replace('\n', "\r"),
         ] {
-            let file = PemFile::parse(&text).unwrap();
-            let found = String::from_utf8(file.to_bytes()).unwrap();
-            assert_eq!(found, clean, "{text:?}");
+            let file = PemFile::parse(&text);
+            assert_eq!(blocks(&file), clean, "{text:?}");
+            assert_eq!(file.first_unfinished_block(), None, "{text:?}");
             assert_eq!(file.first_stray_marker(), None, "{text:?}");
         }
     }
 
     #[test]
-    fn block_without_an_end_is_refused_with_its_line() {
+    fn block_without_an_end_is_noted_and_the_other_blocks_are_found() {
         let (without_end, _) = TWO.rsplit_once('\n').unwrap();
+        let other_end = TWO.replace("END PRIVATE", "END PUBLIC");
 
         for (text, line) in [
             (format!("{ONE}\n{without_end}"), 4),
-            (format!("{without_end}\n{ONE}"), 4),
-            (format!("{without_end}{ONE}"), 3),
-            (TWO.replace("END PRIVATE", "END PUBLIC"), 4),
+            (format!("{without_end}\n{ONE}"), 1),
+            (format!("{without_end}{ONE}"), 1),
+            (format!("{without_end}\n-----END PRI\n{ONE}"), 1),
+            (format!("{other_end}\n{ONE}"), 1),
         ] {
-            assert_eq!(PemFile::parse(&text), Err(line), "{text:?}");
+            let file = PemFile::parse(&text);
+            assert_eq!(blocks(&file), format!("{ONE}\n"), "{text:?}");
+            assert_eq!(file.first_unfinished_block(), Some(line), "{text:?}");
         }
     }
 
@@ -231,8 +269,8 @@ mod tests {
             (format!("{ONE}\n{}", TWO.replace('\n', " ")), 4),
             (format!("{ONE}\n{}", TWO.replace("", "\0")), 4),
         ] {
-            let file = PemFile::parse(&text).unwrap();
-            assert_eq!(file.to_bytes(), format!("{ONE}\n").as_bytes(), "{text:?}");
+            let file = PemFile::parse(&text);
+            assert_eq!(blocks(&file), format!("{ONE}\n"), "{text:?}");
             assert_eq!(file.first_stray_marker(), Some(line), "{text:?}");
         }
     }

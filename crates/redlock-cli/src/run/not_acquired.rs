@@ -127,7 +127,7 @@ pub(super) fn taken(failure: &NotAcquired, status: &Status) -> String {
 }
 
 /// Lists the nodes that have failed, if the holder is not known because of them.
-pub(super) fn outage(status: &Status, advice: Advice) -> Option<String> {
+pub(super) fn outage(status: &Status, advice: &Advice) -> Option<String> {
     if status.verdict() != Verdict::Unknown {
         return None;
     }
@@ -141,7 +141,7 @@ pub(super) fn outage(status: &Status, advice: Advice) -> Option<String> {
         }
     }
 
-    parts.extend(remedy.map(str::to_owned));
+    parts.extend(remedy);
     Some(parts.join("; "))
 }
 
@@ -161,7 +161,7 @@ fn describe_failure(node: &str, cause: &Cause) -> String {
 }
 
 /// Says why the nodes did not grant the lease, and what to do about it.
-pub(super) fn unreachable(resource: &str, failure: &NotAcquired, advice: Advice) -> String {
+pub(super) fn unreachable(subject: &str, failure: &NotAcquired, advice: &Advice) -> String {
     let remedy = failure
         .quorum
         .nodes
@@ -170,7 +170,7 @@ pub(super) fn unreachable(resource: &str, failure: &NotAcquired, advice: Advice)
             // The library's own remedy is part of its message, so add ours only if it differs.
             Outcome::Fault(fault) => advice
                 .remedy(fault.cause())
-                .filter(|it| Some(*it) != fault.cause().remedy()),
+                .filter(|it| Some(it.as_str()) != fault.cause().remedy()),
             _ => None,
         });
     let remedy = remedy
@@ -180,12 +180,12 @@ pub(super) fn unreachable(resource: &str, failure: &NotAcquired, advice: Advice)
     // The library names its own setting, and not the option of this program.
     if failure.reason == NotAcquiredReason::FencingDisagreement {
         return format!(
-            "{resource} was not acquired, granted, but the nodes gave different fencing numbers \
+            "{subject} was not acquired, granted, but the nodes gave different fencing numbers \
              (if resources share the counter, use --shared-fence): {}{remedy}",
             failure.quorum
         );
     }
-    format!("{resource} was {failure}{remedy}")
+    format!("{subject} was {failure}{remedy}")
 }
 
 #[cfg(test)]
@@ -214,7 +214,7 @@ mod tests {
             },
         };
 
-        let message = unreachable("job", &failure, Advice::default());
+        let message = unreachable("job", &failure, &Advice::default());
         let of_library = format!("job was {failure}");
         assert_eq!(
             message,

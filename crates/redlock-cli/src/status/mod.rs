@@ -56,7 +56,7 @@ fn conclude(store: &Store, statuses: &[Status]) -> Code {
         return Code::OK;
     };
     if let Some(remedy) = store.remedy(&unknown.nodes) {
-        note(remedy);
+        note(&remedy);
     }
     Code::UNREACHABLE
 }

@@ -70,7 +70,7 @@ pub(super) fn run(
     if holds.is_none()
         && let Some(remedy) = store.remedy(&status.nodes)
     {
-        note(remedy);
+        note(&remedy);
     }
     Ok(code)
 }

@@ -42,7 +42,7 @@ impl Store {
         Ok(Self {
             nodes: NodeStore::all(&target.servers)?,
             timeout,
-            advice: target.advice,
+            advice: target.advice.clone(),
         })
     }
 
@@ -102,10 +102,12 @@ impl Store {
     }
 
     /// Returns what to do about the nodes that have failed.
-    pub(crate) fn remedy<T>(&self, replies: &[NodeReply<T>]) -> Option<&'static str> {
+    pub(crate) fn remedy<T>(&self, replies: &[NodeReply<T>]) -> Option<String> {
         let mut causes = replies.iter().filter_map(|node| node.reply.as_ref().err());
         if causes.clone().any(|cause| cause.code() == Some("NOPERM")) {
-            return Some("grant the Redis user the ACL permissions that docs/cli.md lists");
+            return Some(
+                "grant the Redis user the ACL permissions that docs/cli.md lists".to_owned(),
+            );
         }
         causes.find_map(|cause| self.advice.remedy(cause))
     }
@@ -119,7 +121,7 @@ impl Store {
                 parts.push(format!("{}: {}", server_at(&node.node), reason(cause)));
             }
         }
-        parts.extend(self.remedy(replies).map(str::to_owned));
+        parts.extend(self.remedy(replies));
 
         Failure::new(
             Code::UNREACHABLE,

@@ -6,6 +6,8 @@ mod connections;
 mod etcd;
 mod failover;
 mod fence;
+#[cfg(feature = "tls")]
+mod pem_files;
 mod rights;
 mod services;
 mod split;

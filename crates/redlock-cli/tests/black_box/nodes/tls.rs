@@ -42,58 +42,6 @@ fn client(authority: &Authority) -> impl Fn(&str, &str, &[&str]) -> Command + us
 }
 
 #[test]
-fn no_pem_block_is_dropped_silently() {
-    if !may_own_servers() {
-        return;
-    }
-    let (old, new, files) = (Authority::new(), Authority::new(), Files::new());
-    let server = TlsServer::start(&new, &new.identity("127.0.0.1"), true);
-    let own = new.identity("locker");
-    let redlock = client(&new);
-    let run = |contents: [&str; 3]| {
-        let mut options = String::new();
-        for (name, text) in ["ca", "cert", "key"].into_iter().zip(contents) {
-            fs::write(files.path(name), text).unwrap();
-            options += &format!("--tls-{name} {} ", files.text(name));
-        }
-        let words = ["run", "--resource", "r", "--", "true"];
-        Finished::of(&mut redlock(&server.url(), &options, &words))
-    };
-
-    // This is what `cat` makes of files that lack their last newline.
-    let [old_ca, ca] = [old.certificate(), new.certificate()];
-    let both = [old_ca.trim_end(), &ca].concat();
-    let identity = [own.certificate.trim_end(), &own.key].concat();
-    let finished = run([&both, &identity, &identity]);
-    assert_eq!((finished.code, &*finished.stderr), (0, ""));
-
-    let (incomplete, _) = old_ca.split_once("-----END").unwrap();
-    let trusted = old_ca.replace(" CERTIFICATE", " TRUSTED CERTIFICATE");
-    let second_key = old.identity("other").key;
-    let explanation = "Copy all from -----BEGIN CERTIFICATE----- on.\n";
-    let in_utf_16 = old_ca.replace("", "\0");
-    let too_large = "\n".repeat(16 * 1_024 * 1_024);
-    for (index, option) in ["--tls-ca", "--tls-cert", "--tls-key"].iter().enumerate() {
-        for (addition, code, words) in [
-            (incomplete, 64, "not in PEM format at line"),
-            (explanation, 0, "-----BEGIN or -----END in line"),
-            (&in_utf_16, 0, "-----BEGIN or -----END in line"),
-            (&trusted, 0, "TRUSTED CERTIFICATE----- in it is not used"),
-            (&second_key, 0, "PRIVATE KEY----- in it is not used"),
-            (&too_large, 64, "larger than 16 MiB"),
-        ] {
-            let mut contents = [&*ca, &own.certificate, &own.key];
-            let changed = [contents[index], addition].concat();
-            contents[index] = &changed;
-
-            let finished = run(contents);
-            finished.assert(code, words);
-            finished.assert(code, option);
-        }
-    }
-}
-
-#[test]
 #[ignore = "slow"]
 fn redis_with_client_certificates() {
     if !may_own_servers() {
