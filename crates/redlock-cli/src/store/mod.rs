@@ -106,7 +106,9 @@ impl Store {
         let mut causes = replies.iter().filter_map(|node| node.reply.as_ref().err());
         if causes.clone().any(|cause| cause.code() == Some("NOPERM")) {
             return Some(
-                "grant the Redis user the ACL permissions that docs/cli.md lists".to_owned(),
+                "grant the Redis user the ACL permissions that \
+                 docs/cli.md#which-acl-permissions-does-the-cli-need lists"
+                    .to_owned(),
             );
         }
         causes.find_map(|cause| self.advice.remedy(cause))

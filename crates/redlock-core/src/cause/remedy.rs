@@ -35,11 +35,11 @@ impl Cause {
                 "the server is busy with a script: wait, or ask its owner whether SCRIPT KILL may abort it"
             }
             _ if self.problem.is_forbidden() => {
-                "grant the Redis user the ACL permissions that docs/operations.md lists"
+                "grant the Redis user the ACL permissions that docs/operations.md#acl-permissions lists"
             }
             _ if self.problem == Problem::NoCounter => {
                 "this is not a fencing counter, and may be another program's data: use another key. If leases have \
-                 had tokens from it, raise the new counter first: see docs/fencing.md"
+                 had tokens from it, raise the new counter first: see docs/fencing.md#what-must-the-nodes-do"
             }
             _ if self.problem == Problem::NoEval => SCRIPTS_REMEDY,
             "NOAUTH" => "this server requires authentication: give a user and a password",
@@ -122,8 +122,7 @@ impl Cause {
     }
 }
 
-const SCRIPTS_REMEDY: &str =
-    "allow EVAL and EVALSHA on this server, and to this user: see docs/operations.md";
+const SCRIPTS_REMEDY: &str = "allow EVAL and EVALSHA on this server, and to this user: see docs/operations.md#acl-permissions";
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,7 @@
 //! `cargo xtask links`: checks that links lead to files and headings that exist.
 //!
 //! Reads the links of all Markdown files, and the paths of pages in `docs` that any text file names. URLs are not
-//! checked, so no network is needed.
+//! checked, so no network is needed. A message of the product that names a page must also name a section of it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -18,6 +18,14 @@ pub(crate) fn check() -> Result<(), String> {
     } else {
         Err(format!("broken links:\n  {}", broken.join("\n  ")))
     }
+}
+
+/// Returns the paths that the links of a page lead to, from the folder of that page.
+pub(crate) fn linked_paths(markdown: &str) -> impl Iterator<Item = &str> {
+    prose(markdown)
+        .flat_map(|(_, line)| links(line))
+        .filter_map(|link| link.split('#').next())
+        .filter(|path| !path.is_empty())
 }
 
 fn broken_links(root: &Path) -> io::Result<Vec<String>> {
@@ -47,6 +55,14 @@ fn broken_links(root: &Path) -> io::Result<Vec<String>> {
         {
             named_pages(line).for_each(|page| follow(number, root, page));
         }
+
+        let name = file.strip_prefix(root).unwrap_or(&file);
+        if is_source_of_product(name) {
+            for (number, page) in pages_without_section(&text) {
+                let name = name.display();
+                broken.push(format!("{name}:{number}: {page}: name a section too"));
+            }
+        }
     }
     // In the root, a link to a page also names that page.
     broken.sort();
@@ -55,7 +71,7 @@ fn broken_links(root: &Path) -> io::Result<Vec<String>> {
 }
 
 /// Lists the files to check. Leaves out hidden and built ones.
-fn text_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn text_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
@@ -78,6 +94,34 @@ fn text_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
         }
     }
     Ok(files)
+}
+
+/// Returns whether a path from the root is Rust code of the libraries or of the CLI.
+fn is_source_of_product(path: &Path) -> bool {
+    let parts: Vec<_> = path.iter().filter_map(|part| part.to_str()).collect();
+    let ["crates", package, "src", .., file] = parts[..] else {
+        return false;
+    };
+    package.starts_with("redlock-") && file.ends_with(".rs")
+}
+
+/// Returns the pages that the messages in Rust code name without an anchor, with their lines.
+fn pages_without_section(code: &str) -> Vec<(usize, &str)> {
+    let mut pages = Vec::new();
+    for (number, line) in (1..).zip(code.lines()) {
+        let is_comment = line.trim_start().starts_with("//");
+        if is_comment {
+            continue;
+        }
+
+        for page in named_pages(line) {
+            let is_index = page.ends_with("/README.md");
+            if !is_index && !page.contains('#') {
+                pages.push((number, page));
+            }
+        }
+    }
+    pages
 }
 
 fn fault(target: &Path, anchor: &str) -> Option<&'static str> {
@@ -179,6 +223,18 @@ mod tests {
                 [format!("b.md:2: {link}: no such heading")]
             );
         }
+    }
+
+    #[test]
+    fn messages_of_the_product_name_a_section_that_exists() {
+        let text = "// See DOCS/a.md.\nfail(\"see DOCS/a.md#twice\");\n\
+                    fail(\"see DOCS/a.md\");\nfail(\"see DOCS/a.md#once\");";
+        let lines = [
+            "crates/redlock-a/src/b.rs:3: DOCS/a.md: name a section too",
+            "crates/redlock-a/src/b.rs:4: DOCS/a.md#once: no such heading",
+        ];
+        assert_eq!(broken("crates/redlock-a/src/b.rs", text), lines);
+        assert_eq!(broken("crates/redlock-a/tests/b.rs", text).len(), 1);
     }
 
     #[test]

@@ -27,7 +27,7 @@ impl FindingKind {
             ),
             Self::ForgetsOnFailover { replicas, .. } => format!(
                 "set replicas({replicas}), or --replicas {replicas}; there are then no leases while a replica is \
-                 missing: see docs/choosing.md"
+                 missing: see docs/choosing.md#should-replicas-confirm-leases"
             ),
             Self::SharedKeys => "name each server once, and none that replicates another".to_owned(),
             Self::Replica => "name its primary instead, which must not be one of the other nodes".to_owned(),
@@ -40,7 +40,7 @@ impl FindingKind {
             }
             Self::SplitSentinels { .. } => {
                 "if there is only one primary, run at least as many sentinels as their quorum, and let them reach each \
-                 other. If there are several, joining them erases data: see docs/sentinel.md"
+                 other. If there are several, joining them erases data: see docs/sentinel.md#split-deployments"
                     .to_owned()
             }
             Self::SameCluster => {
@@ -48,13 +48,15 @@ impl FindingKind {
             }
             Self::Shard => "use the whole cluster: write redis+cluster://HOST:PORT".to_owned(),
             Self::MissesFailovers { .. } => {
-                "let this client reach all sentinels, with the permissions that docs/operations.md lists. Removing \
-                 one that is gone can prevent a failover if it is done at the wrong time: see docs/sentinel.md"
+                "let this client reach all sentinels, with the permissions that \
+                 docs/operations.md#permissions-for-sentinel lists. Removing one that is gone can prevent a \
+                 failover if it is done at the wrong time: see docs/sentinel.md#stale-entries"
                     .to_owned()
             }
             Self::ReplicaNotInSync { .. } => "begin no failover until this warning has been gone for 2 s".to_owned(),
             Self::SlowCopy { .. } | Self::SlowDetection { .. } => {
-                "choose a longer ttl, or see docs/operations.md for the settings that delay a failover".to_owned()
+                "choose a longer ttl, or see docs/operations.md#with-replicas for the settings that delay a failover"
+                    .to_owned()
             }
             Self::OpenSlots { .. } => {
                 "let the resharding end before any failover; if none is running, ask the cluster's operator to finish \
@@ -62,30 +64,34 @@ impl FindingKind {
             }
             Self::MayEvict { .. } => {
                 "keep locks on a separate Redis that evicts no keys. Without eviction, a full cache would refuse the \
-                 writes of all programs: see docs/operations.md"
+                 writes of all programs: see docs/operations.md#how-do-i-set-up-a-node"
                     .to_owned()
             }
             Self::ForgetsOnRestart { .. } | Self::ForgetsOnCrash { .. } | Self::ForgetsWhileSaving => {
                 "a restart_guard on all clients, above the longest ttl of any, prevents a second holder. It needs the \
                  permission for INFO. Changing the server's persistence can \
-                 erase its keys or slow down other programs: see docs/operations.md"
+                 erase its keys or slow down other programs: see docs/operations.md#an-existing-redis"
                     .to_owned()
             }
             Self::MayForget => {
-                "if it does, keep locks on a separate Redis with persistence: see docs/operations.md".to_owned()
+                "if it does, keep locks on a separate Redis with persistence: see \
+                 docs/operations.md#a-new-redis-for-locks"
+                    .to_owned()
             }
             Self::DropsTransactions => {
-                "before its next restart, upgrade it, or follow the steps for the user default in docs/operations.md"
+                "before its next restart, upgrade it, or follow the steps for the user default in \
+                 docs/operations.md#if-the-user-default-is-restricted"
                     .to_owned()
             }
             Self::MayLoseFencing => {
-                "with fencing_by_clock, or run --fence-by-clock, tokens need 64 bits, and still increase if the \
-                 clients' clocks agree. Only a Redis that keeps each write ends this warning: see docs/fencing.md"
+                "store tokens in 64 bits, and set fencing_by_clock, or run --fence-by-clock. They then still increase \
+                 if the clients' clocks agree. Only a Redis that keeps each write ends this warning: see \
+                 docs/fencing.md#what-must-the-nodes-do"
                     .to_owned()
             }
             Self::RestartGuardUnsupported { .. } => {
                 "leave the restart guard out. If this server forgets locks when it restarts, keep them on a separate \
-                 Redis with persistence: see docs/operations.md"
+                 Redis with persistence: see docs/operations.md#a-new-redis-for-locks"
                     .to_owned()
             }
             Self::ClocksDiffer { .. } => {

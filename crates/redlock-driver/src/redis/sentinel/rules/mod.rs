@@ -227,7 +227,7 @@ pub(crate) fn failover_cause(kind: CauseKind) -> Cause {
 /// Says how to remove the stale entries that a message has named.
 pub(crate) fn reset_advice(service: &str) -> String {
     format!(
-        "if they are gone for good, remove them as docs/sentinel.md says: SENTINEL RESET {service} \
-         prevents the failover if it is sent while the primary is down"
+        "if they are gone for good, remove them as docs/sentinel.md#stale-entries says: \
+         SENTINEL RESET {service} prevents the failover if it is sent while the primary is down"
     )
 }
