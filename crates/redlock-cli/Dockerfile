@@ -1,4 +1,4 @@
-# An image with the program and a shell. Build it in the root of the repository:
+# An image with the program, its manual and a shell. Build it in the root of the repository:
 #
 #   cargo xtask dist
 #   docker build -f crates/redlock-cli/Dockerfile -t redlock target/dist
@@ -10,6 +10,7 @@
 # Alpine has the CA certificates that rediss:// needs without --tls-ca.
 FROM alpine:3.22
 COPY bin /usr/local/bin
+COPY share/doc /usr/local/share/doc
 COPY share/licenses /usr/local/share/licenses
 USER 65534:65534
 # If this fails, the program is for another architecture than the image: give `cargo xtask dist` a --target.

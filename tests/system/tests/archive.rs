@@ -1,4 +1,4 @@
-//! The program in the archive of `cargo xtask dist` needs no library of the system.
+//! The program in the archive of `cargo xtask dist` needs no library of the system, and has its manual.
 
 use std::fs;
 use std::process::Command;
@@ -11,6 +11,7 @@ const SCRIPT: &str = r#"
     root=$1
     sha256sum --check ./*.sha256
     tar -xzf ./*.tar.gz --strip-components=1 --keep-directory-symlink -C "$root"
+    test -f "$root/share/doc/redlock/docs/cli.md"
     cp /etc/resolv.conf "$root/etc"
     for folder in /dev /proc; do mkdir "$root$folder"; mount --rbind $folder "$root$folder"; done
     exec unshare --root "$root" /bin/redlock run --tls-ca /etc/ca.crt --resource a --label from-archive -- \

@@ -1,6 +1,7 @@
-//! `cargo xtask dist`: makes an archive with a static `redlock`, its manual pages, completions and licences.
+//! `cargo xtask dist`: makes an archive with a static `redlock`, the manual, man pages, completions and licences.
 
 mod licences;
+mod manual;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -51,6 +52,7 @@ pub(crate) fn run(target: Option<&str>) -> Result<(), String> {
         };
         write(&dist.join(file), &output(generator.args(arguments))?)?;
     }
+    manual::copy_to(&dist.join("share/doc/redlock"))?;
     let licences = dist.join("share/licenses/redlock");
     for name in ["LICENSE-APACHE", "LICENSE-MIT"] {
         copy(&workspace_root().join(name), &licences.join(name))?;
@@ -72,7 +74,7 @@ fn for_linux(target: &str) -> Result<&str, String> {
     }
     Err(format!(
         "the archive and the image are for Linux, and {target} is not. Name a target such as \
-         `--target x86_64-unknown-linux-musl`, or use `cargo install`: see docs/installing.md"
+         `--target x86_64-unknown-linux-musl`, or use `cargo install`: see docs/installing.md#the-cli"
     ))
 }
 
