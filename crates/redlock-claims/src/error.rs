@@ -79,6 +79,7 @@ impl Error {
 fn describe_lease(error: &LeaseError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     match error {
         LeaseError::NotAcquired(failure) if failure.is_unreachable() => {
+            // The manual tells operators to look for `no item was claimed`.
             write!(f, "no item was claimed: {}", failure.quorum)
         }
         LeaseError::NotAcquired(failure) => {

@@ -2,6 +2,23 @@
 //! time runs it.
 //!
 //! `redlock run` does that. The other subcommands hand a lease on, end one, or inspect the nodes.
+//!
+//! | folder or file | subject |
+//! | --- | --- |
+//! | `args/` | the command line, and the texts of `--help` |
+//! | `run/` | `run` and `acquire`: waits for the lease, holds it, and releases it |
+//! | `run/process/` | the signals, the terminal and the children of `redlock run` itself |
+//! | `run/guardian/` | the helper process that starts and stops the command |
+//! | `run/work/` | which processes belong to the command, and which of them get a signal |
+//! | `status/` | `status` and `list` |
+//! | `release/`, `fence/`, `queue/`, `bench/`, `check.rs` | the subcommand of that name |
+//! | `manual.rs` | `man` and `completions` |
+//! | `nodes/` | URLs, the password and certificates, and advice for a node that fails |
+//! | `store/` | reads and writes keys at the nodes, without a lease |
+//! | `output/` | formats text, and writes it to the standard streams |
+//! | `exit.rs` | exit codes, and the library's errors in terms of the options |
+//!
+//! `docs/internals/processes.md` has the rules that the three folders in `run/` follow.
 
 #![forbid(unsafe_code)]
 

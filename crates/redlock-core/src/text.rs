@@ -35,6 +35,7 @@ pub fn printable(text: &str) -> Cow<'_, str> {
 /// Names a node in a message: `Redis at a:6379`, or `etcd at a:2379` for the name `etcd://a:2379`.
 #[must_use]
 pub fn server_at(node: &str) -> String {
+    // The manual tells operators to look for `Redis at`.
     let (system, address) = node
         .strip_prefix("etcd://")
         .map_or(("Redis", node), |members| ("etcd", members));

@@ -206,4 +206,5 @@ fn needs_operator(cause: &Cause) -> bool {
         )
 }
 
+// The manual tells operators to look for `cannot ask all sentinels`.
 const MISSING: &str = "cannot ask all sentinels";

@@ -89,6 +89,7 @@ pub(super) fn overrun(status: &Status, at_least: Duration, waited: Duration) -> 
         return None;
     }
 
+    // The manual tells operators to look for `an earlier run that overruns`.
     Some(format!(
         "{} is locked by an earlier run that overruns: {}",
         status.resource,

@@ -163,6 +163,7 @@ impl<'a, R: Runtime> WaitTask<'a, R> {
             self.has_warned = true;
             let scope = self.lease.lock().log_scope().cloned();
             let _entered = scope.as_ref().map(|scope| scope.enter());
+            // The manual tells operators to look for these words.
             warn!(
                 target: log_target::WAITING, resource = &*printable(self.waiter.key()),
                 "waiting for a key that never expires"

@@ -107,6 +107,7 @@ pub(super) fn give_up_releases<R>(own: &Context<R>, contexts: &[Arc<Context<R>>]
 
     own.counters.count_unreleased(leases, claims);
     if leases + claims > 0 {
+        // The manual tells operators to look for these words.
         warn!(
             target: log_target::LEASE, leases, claims,
             "not known to be released at close: they expire with their ttl"

@@ -40,6 +40,7 @@ impl OverloadReporter {
                 }
             }
         } else if self.take_turn_to_warn(now) {
+            // The manual tells operators to look for these words.
             catching_panic(|| {
                 warn!(
                     target: log_target::OVERLOAD, cause = %failure, "overloaded: calls are refused"

@@ -97,6 +97,7 @@ impl Warnings {
 impl Warning {
     /// Logs this warning for the node with this name.
     pub(super) fn log(&self, node: &str) {
+        // The manual tells operators to look for the first words of each message.
         match self {
             Self::NoPermission(cause) => warn!(
                 target: log_target::SENTINELS, %node, %cause,
