@@ -28,7 +28,8 @@ pub(crate) fn linked_paths(markdown: &str) -> impl Iterator<Item = &str> {
         .filter(|path| !path.is_empty())
 }
 
-fn broken_links(root: &Path) -> io::Result<Vec<String>> {
+/// Returns a line for each broken link in the files below `root`.
+pub(crate) fn broken_links(root: &Path) -> io::Result<Vec<String>> {
     let mut broken = Vec::new();
     for file in text_files(root)? {
         let text = String::from_utf8_lossy(&fs::read(&file)?).into_owned();
