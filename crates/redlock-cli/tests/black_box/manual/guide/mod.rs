@@ -1,6 +1,7 @@
 //! The shell recipes of the manual, as they are printed, under `bash -e`. Only paths and addresses are changed.
 
 mod first_lock;
+mod flock;
 mod leader;
 mod migration;
 mod pipeline;
