@@ -33,7 +33,12 @@ pub(crate) fn print_page(subcommand: Option<&str>) -> Result<Code, Failure> {
                 )));
             };
             // `build` names it `redlock run`. A page name has no space.
-            command.clone().display_name(format!("redlock-{name}"))
+            let command = command.clone().display_name(format!("redlock-{name}"));
+            if name == "run" {
+                with_all_sections(command)
+            } else {
+                command
+            }
         }
     };
 
@@ -41,6 +46,14 @@ pub(crate) fn print_page(subcommand: Option<&str>) -> Result<Code, Failure> {
         render(command).map_err(|error| Failure::internal("cannot make the manual page", error))?;
     print(&text);
     Ok(Code::OK)
+}
+
+/// Puts the examples of `run` and the rules for signals behind its options. clap_mangen leaves out
+/// the text before the options, and `--help` has no room for the rules.
+fn with_all_sections(run: clap::Command) -> clap::Command {
+    let examples = run.get_before_help().cloned().unwrap_or_default();
+    let end_of_help = run.get_after_long_help().cloned().unwrap_or_default();
+    run.after_long_help(format!("{examples}\n\n{SIGNAL_RULES}\n{end_of_help}"))
 }
 
 fn render(mut command: clap::Command) -> io::Result<String> {
@@ -86,6 +99,7 @@ fn lay_out(page: &str) -> String {
             // Without hyphenation and justification, options can be searched for and copied.
             ".SH NAME" => text += ".nh\n.ad l\n.SH NAME\n",
             line if is_indented(line) => text += &indented_block(block, section),
+            "" if section != Section::Options => text += ".PP\n",
             // After the options, a line above an indented block is its heading, as "Exit codes:".
             line if section != Section::Options && has_body => {
                 section = if line.starts_with("Example") {
@@ -143,3 +157,7 @@ fn list(lines: &[&str]) -> String {
     }
     text
 }
+
+/// The two sections on signals of `docs/cli.md`, in the layout of a help text. The published crate
+/// does not have that page, so this is a copy, and a test compares the two.
+const SIGNAL_RULES: &str = include_str!("signals.txt");

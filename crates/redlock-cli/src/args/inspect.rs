@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::duration::duration;
-use super::nodes::{DurabilityArgs, NodeArgs};
+use super::nodes::{DurabilityArgs, NodeArgs, timeout_with_default};
 
 /// Check that the servers are reachable and safely configured
 ///
@@ -14,6 +14,7 @@ use super::nodes::{DurabilityArgs, NodeArgs};
 /// listed twice, a single shard of a Cluster, eviction, missing persistence, and clock differences.
 #[derive(Args, Debug)]
 #[command(after_help = CHECK_EXIT_CODES)]
+#[command(mut_arg("timeout", |arg| timeout_with_default(arg, "10s")))]
 pub(crate) struct CheckArgs {
     /// The TTL of the leases that you will use
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "30s")]
@@ -159,6 +160,7 @@ pub(crate) struct FenceArgs {
 /// redlock-bench, and are deleted at the end.
 #[derive(Args, Debug)]
 #[command(after_help = BENCH_EXIT_CODES)]
+#[command(mut_arg("timeout", |arg| timeout_with_default(arg, "500ms, at most a fifth of --ttl")))]
 pub(crate) struct BenchArgs {
     /// Number of cycles
     #[arg(long, value_name = "NUMBER", default_value = "1000")]

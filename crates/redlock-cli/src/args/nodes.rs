@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Arg, Args};
 use redlock_tokio::{Config, ConfigBuilder};
 
 use super::duration::{duration, timeout};
@@ -12,44 +12,31 @@ use super::duration::{duration, timeout};
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Nodes")]
 pub(crate) struct NodeArgs {
-    /// A node, which stores the locks [default: the URLs in REDLOCK_NODES, separated by commas]
+    /// URL of the Redis that has the locks [default: REDLOCK_NODES]
+    ///
     ///   redis://HOST:PORT, redis+unix:///PATH        one Redis; give 3 or 5 for a majority
     ///   redis+sentinel://HOST:PORT,HOST:PORT/NAME    the primary that sentinels know as NAME
     ///   redis+cluster://HOST:PORT,HOST:PORT          a Redis Cluster
     ///   etcd://HOST:PORT,HOST:PORT                   the members of etcd
     /// For TLS begin with rediss or etcds. USER@ goes before the hosts, /DATABASE at the end.
-    /// In REDLOCK_NODES, write a comma in a Redis password as %2C, and do not quote the URLs
-    #[arg(
-        long = "node",
-        value_name = "URL",
-        verbatim_doc_comment,
-        next_line_help = true
-    )]
+    /// In REDLOCK_NODES, separate URLs by commas, and write a comma in a Redis password as %2C.
+    #[arg(long = "node", value_name = "URL", verbatim_doc_comment)]
     pub(crate) urls: Vec<String>,
-    /// A file with the password for the nodes [default: the password in
-    /// REDLOCK_PASSWORD, if set]
+    /// File with the password [default: the text in REDLOCK_PASSWORD]
     ///
-    /// A trailing newline is ignored. The file is read again for each login, so you can rotate the
-    /// password. While it is missing or empty, the previous password is used. It is read only once
-    /// if it is a pipe. Sentinels get the same password if they ask for one.
+    /// A trailing newline is ignored. Sentinels get the same password if they ask for one.
     #[arg(long, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
-    /// The CA certificate for verifying the servers, in PEM format [default for Redis: the system's
-    /// CAs]
+    /// PEM file with the CA [default for Redis: the system's CAs]
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_ca: Option<PathBuf>,
-    /// The client certificate for mutual TLS, in PEM format
+    /// PEM file with the client certificate, for mutual TLS
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     pub(crate) tls_cert: Option<PathBuf>,
-    /// The private key of that certificate, in PEM format and without a passphrase
-    ///
-    /// The three files are read for each connection. While one is missing or damaged, or
-    /// the key does not match, the previous certificates are used.
+    /// PEM file with its private key, without a passphrase
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     pub(crate) tls_key: Option<PathBuf>,
-    /// How long to wait for a node's reply [default: 1s; for check 10s; for run, acquire and bench
-    /// a fifth of the TTL, but at most 500ms, or 2s on etcd; run and acquire allow a slow server up
-    /// to 5s]
+    /// Limit for one reply of a node [default: 1s]
     #[arg(long, value_name = "DURATION", value_parser = timeout)]
     pub(crate) timeout: Option<Duration>,
 }
@@ -66,17 +53,37 @@ impl NodeArgs {
     }
 }
 
+/// Describes `--timeout` for `run` and `acquire`. In `flock`, an option of that name waits for the
+/// lock.
+pub(super) fn timeout_beside_wait(timeout: Arg) -> Arg {
+    let summary = "Limit for one reply of a node; to wait for the lock, use --wait";
+    let details = "The default is 500ms, or 2s on etcd, but at most a fifth of --ttl. If a server is \
+                   slower than that default, redlock allows it up to 5s.";
+    timeout
+        .help(summary)
+        .long_help(format!("{summary}\n\n{details}"))
+}
+
+/// Describes `--timeout` for a subcommand with another default than that of queries.
+pub(super) fn timeout_with_default(timeout: Arg, default: &str) -> Arg {
+    timeout.help(format!(
+        "Limit for one reply of a node [default: {default}]"
+    ))
+}
+
 /// The options against servers that forget a lease.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Nodes")]
 pub(crate) struct DurabilityArgs {
-    /// Accept a lease only when this many replicas have it, so that it survives a failover to one
-    /// of them
+    /// How many replicas must confirm the lock
+    ///
+    /// A lease survives a failover to a replica that has confirmed it.
     #[arg(long, value_name = "NUMBER", default_value = "0")]
     replicas: u32,
-    /// Acquire no lease from a server whose uptime is below this, because it may have forgotten
-    /// leases in a restart. All clients must set it, to a little more than the longest TTL that any
-    /// of them uses
+    /// Take no lock from a server whose uptime is below this
+    ///
+    /// Such a server may have forgotten leases in a restart. All clients must set it, to a little
+    /// more than the longest TTL that any of them uses.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     restart_guard: Option<Duration>,
 }

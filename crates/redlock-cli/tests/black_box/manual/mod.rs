@@ -4,4 +4,5 @@ mod features;
 // The recipes are for Linux, and their tests use GNU tools.
 #[cfg(target_os = "linux")]
 mod guide;
+mod help;
 mod readmes;
