@@ -79,7 +79,12 @@ fn run_in_a_middleware_lets_two_streams_work_at_once() {
 fn stream_that_owns_the_lease_excludes_another_until_its_client_disconnects() {
     let Some(nodes) = own_servers(1) else { return };
     let lock = patient_manager(&nodes[0].url()).lock(RESOURCE);
-    let handler = move || async move { receipt(&lock, ORDER).await.map_err(status_of) };
+    let handler = move || async move {
+        match lock.acquire().await {
+            Ok(lease) => Ok(receipt(lease, ORDER)),
+            Err(error) => Err(status_of(error.into())),
+        }
+    };
     let server = HttpServer::start(Router::new().route("/receipt", get(handler)));
 
     let first = begin_reading(&server);
@@ -95,7 +100,7 @@ fn stream_that_owns_the_lease_excludes_another_until_its_client_disconnects() {
 #[tokio::test(start_paused = true)]
 async fn stream_sends_all_pages_and_releases_the_lease() {
     let lock = renewed_lock(&MemoryServer::new(Tokio::default()));
-    let body = receipt(&lock, ORDER).await.unwrap();
+    let body = receipt(lock.acquire().await.unwrap(), ORDER);
 
     let text = to_bytes(body, usize::MAX).await.unwrap();
 
@@ -107,7 +112,7 @@ async fn stream_sends_all_pages_and_releases_the_lease() {
 async fn stream_fails_if_its_lease_is_lost() {
     let server = MemoryServer::new(Tokio::default());
     let lock = renewed_lock(&server);
-    let body = receipt(&lock, ORDER).await.unwrap();
+    let body = receipt(lock.acquire().await.unwrap(), ORDER);
 
     server.remove(RESOURCE);
 
@@ -119,13 +124,13 @@ async fn stream_fails_if_its_lease_is_lost() {
 async fn stream_that_is_not_read_keeps_the_lease_unless_max_hold_is_set() {
     let lock = renewed_lock(&MemoryServer::new(Tokio::default()));
 
-    let unread = receipt(&lock, ORDER).await.unwrap();
+    let unread = receipt(lock.acquire().await.unwrap(), ORDER);
     sleep(PAGE_TIME).await;
     assert!(lock.try_acquire().await.is_err());
     drop(unread);
 
     let lock = lock.configure(|settings| settings.max_hold(Duration::from_secs(60)));
-    let _unread = receipt(&lock, ORDER).await.unwrap();
+    let _unread = receipt(lock.acquire().await.unwrap(), ORDER);
     sleep(PAGE_TIME).await;
     assert!(lock.try_acquire().await.is_ok());
 }

@@ -1,8 +1,7 @@
 use axum::body::Body;
 use futures_util::stream;
 
-async fn receipt(lock: &Lock, order: i64) -> anyhow::Result<Body> {
-    let lease = lock.acquire().await?;
+fn receipt(lease: Lease, order: i64) -> Body {
     let pages = stream::try_unfold((lease, 1), move |(lease, page)| async move {
         if page > 3 {
             return anyhow::Ok(None); // drops the lease
@@ -10,5 +9,5 @@ async fn receipt(lock: &Lock, order: i64) -> anyhow::Result<Body> {
         let text: String = lease.run(render(order, page)).await?;
         Ok(Some((text, (lease, page + 1))))
     });
-    Ok(Body::from_stream(pages))
+    Body::from_stream(pages)
 }
