@@ -80,7 +80,7 @@ pub(crate) struct DurabilityArgs {
     /// A lease survives a failover to a replica that has confirmed it.
     #[arg(long, value_name = "NUMBER", default_value = "0")]
     replicas: u32,
-    /// Avoid a server this long after its restart, which may lose locks
+    /// Take no lock this long after a Redis restart; set it above --ttl
     ///
     /// Such a server may have forgotten leases in a restart. All clients must set it, to a little
     /// more than the longest TTL that any of them uses.
