@@ -6,6 +6,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod cancelled;
 mod cluster;
 mod defaults;
 mod health;

@@ -1,6 +1,7 @@
 //! A relay in front of a real member that refuses or delays single requests, or loses their replies.
 
 use std::error::Error;
+use std::future::pending;
 use std::sync::{Arc, Mutex};
 
 use h2::RecvStream;
@@ -22,12 +23,16 @@ pub(crate) struct GrpcRelay {
 /// The names of methods, and what happens to their next requests.
 type Plan = Mutex<Vec<(&'static str, Action)>>;
 
+/// The messages of the requests whose copies are not passed on.
+type Stalled = Mutex<Vec<Bytes>>;
+
 enum Action {
     Refuse(Status),
     ReplaceReply(Status),
     EditReply(fn(&[u8]) -> Vec<u8>),
     HoldRequest(oneshot::Sender<Held>),
     HoldReply(oneshot::Sender<Held>),
+    HoldReplyAndCopies(oneshot::Sender<Held>),
 }
 
 /// A request or a reply that goes on when this is dropped.
@@ -45,9 +50,11 @@ impl GrpcRelay {
             servers.urls()[0].replace("http://", ""),
             Arc::clone(&relay.plan),
         );
+        let stalled = Arc::default();
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                tokio::spawn(serve(client, member.clone(), Arc::clone(&plan)));
+                let (plan, stalled) = (Arc::clone(&plan), Arc::clone(&stalled));
+                tokio::spawn(serve(client, member.clone(), plan, stalled));
             }
         });
         relay
@@ -87,6 +94,14 @@ impl GrpcRelay {
         self.hold(method, Action::HoldReply)
     }
 
+    /// Does what [`hold_reply`](Self::hold_reply) does, and passes on no copy of that request.
+    pub(crate) fn hold_reply_and_copies(
+        &self,
+        method: &'static str,
+    ) -> impl Future<Output = Held> + use<> {
+        self.hold(method, Action::HoldReplyAndCopies)
+    }
+
     /// Forgets what is still planned, and returns for how many requests that was.
     pub(crate) fn clear(&self) -> usize {
         self.plan.lock().unwrap().drain(..).count()
@@ -115,7 +130,12 @@ impl GrpcRelay {
 /// An error means that the client or the member has gone away.
 type Relayed<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
-async fn serve(client: TcpStream, member: String, plan: Arc<Plan>) -> Relayed {
+async fn serve(
+    client: TcpStream,
+    member: String,
+    plan: Arc<Plan>,
+    stalled: Arc<Stalled>,
+) -> Relayed {
     let member = TcpStream::connect(member).await?;
     client.set_nodelay(true)?;
     member.set_nodelay(true)?;
@@ -132,6 +152,7 @@ async fn serve(client: TcpStream, member: String, plan: Arc<Plan>) -> Relayed {
             respond,
             member.clone(),
             planned.map(|at| plan.remove(at).1),
+            Arc::clone(&stalled),
         ));
     }
     Ok(())
@@ -142,6 +163,7 @@ async fn relay(
     mut respond: SendResponse<Bytes>,
     member: h2::client::SendRequest<Bytes>,
     action: Option<Action>,
+    stalled: Arc<Stalled>,
 ) -> Relayed {
     // A member that lists its members only after a login is asked for its cluster with a watch,
     // which this relay cannot pass on. So it does not tell the cluster, like a proxy.
@@ -152,6 +174,14 @@ async fn relay(
 
     let (head, mut body) = request.into_parts();
     let message = read(&mut body).await?;
+    let is_stalled_copy = stalled.lock().unwrap().contains(&message);
+    if is_stalled_copy {
+        return pending().await;
+    }
+    if matches!(action, Some(Action::HoldReplyAndCopies(_))) {
+        stalled.lock().unwrap().push(message.clone());
+    }
+
     let execute = async {
         let (reply, mut body) = member
             .ready()
@@ -185,7 +215,7 @@ async fn relay(
             wait_for(test).await;
             execute.await?
         }
-        Some(Action::HoldReply(test)) => {
+        Some(Action::HoldReply(test) | Action::HoldReplyAndCopies(test)) => {
             let reply = execute.await?;
             wait_for(test).await;
             reply
