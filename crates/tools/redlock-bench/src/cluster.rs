@@ -1,6 +1,6 @@
 //! Measures leases on a Redis Cluster of three primaries, beside the cluster client of the `redis` crate.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use redis::cluster::ClusterClient;
 use redis::cluster_async::ClusterConnection;
@@ -11,10 +11,13 @@ use tokio::task::JoinSet;
 
 use crate::failure::Failure;
 use crate::holder_change;
+use crate::measure::comparison::{self, Comparison, with_control};
+use crate::measure::cpu_time::cpu_time;
+use crate::measure::figures::Figures;
 use crate::measure::runtime::Threads;
-use crate::measure::statistics::quantile;
+use crate::measure::size::Size;
 use crate::options::{Group, Options};
-use crate::subject::{self, COMPARE_AND_DELETE, TOKEN};
+use crate::subject::{self, COMPARE_AND_DELETE, Kind, TOKEN};
 
 pub(crate) fn run(options: &Options) -> Result<(), Failure> {
     if options.wants(Group::Cluster, CYCLES, false) {
@@ -28,33 +31,22 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
 }
 
 fn compare(cluster: &Cluster, rounds: usize) -> Result<(), Failure> {
-    let mut measured = Vec::new();
-    for round in 0..rounds {
-        let mut rates = [0.0; 2];
-        for kind in [round % 2, 1 - round % 2] {
-            rates[kind] = Threads::All.runtime()?.block_on(async {
-                let client = if kind == 0 {
-                    Client::bare(cluster).await?
-                } else {
-                    Client::Redlock(subject::manager(&[cluster.url()])?)
-                };
-                client.rate(15).await?;
-                client.rate(150).await
-            })?;
-        }
-        measured.push([rates[0], rates[1], rates[1] / rates[0]]);
-    }
-    let [floor, redlock, ratio] = [0, 1, 2].map(|column| {
-        quantile(
-            &mut measured
-                .iter()
-                .map(|round| round[column])
-                .collect::<Vec<_>>(),
-            50,
-        )
-        .unwrap_or(f64::NAN)
-    });
-    println!("\n{CYCLES}, cycles/s: floor {floor:.0}, redlock {redlock:.0} ({ratio:.2})");
+    let subjects = with_control(&[Kind::Baseline, Kind::Redlock]);
+
+    let comparison = Comparison::measure(&subjects, SIZE.rounds(rounds), |kind, _| {
+        Threads::All.runtime()?.block_on(async {
+            let client = if *kind == Kind::Baseline {
+                Client::bare(cluster).await?
+            } else {
+                Client::Redlock(subject::manager(&[cluster.url()])?)
+            };
+            client.run(SIZE.warm_up).await?;
+            client.run(SIZE.cycles).await
+        })
+    })?;
+
+    println!("\n{}", comparison::head());
+    comparison.print(CYCLES);
     Ok(())
 }
 
@@ -77,28 +69,40 @@ impl Client {
         Ok(Self::Bare(connection, digest))
     }
 
-    /// Lets each task acquire and release its own resource, and returns the cycles per second.
+    /// Lets each task acquire and release its own resource this often.
     #[expect(clippy::disallowed_methods, reason = "a bench measures real time")]
-    async fn rate(&self, cycles: u32) -> Result<f64, Failure> {
-        let (started, mut tasks) = (Instant::now(), JoinSet::new());
+    async fn run(&self, cycles: usize) -> Result<Option<Figures>, Failure> {
+        let cpu_before = cpu_time()?;
+        let started = Instant::now();
+
+        let mut tasks = JoinSet::new();
         for task in 0..TASKS {
             let (mut client, key) = (self.clone(), format!("bench:{task}"));
             tasks.spawn(async move {
+                let mut times = Vec::with_capacity(cycles);
                 for _ in 0..cycles {
-                    client.cycle(&key).await?;
+                    times.push(client.cycle(&key).await?);
                 }
-                Ok::<_, Failure>(())
+                Ok::<_, Failure>(times)
             });
         }
-        tasks
-            .join_all()
-            .await
-            .into_iter()
-            .collect::<Result<(), _>>()?;
-        Ok(f64::from(TASKS * cycles) / started.elapsed().as_secs_f64())
+
+        let mut times = Vec::with_capacity(TASKS * cycles);
+        while let Some(done) = tasks.join_next().await {
+            times.extend(done??);
+        }
+
+        let elapsed = started.elapsed();
+        let cpu = cpu_time()?.saturating_sub(cpu_before);
+        Ok(Figures::new(times, elapsed, cpu))
     }
 
-    async fn cycle(&mut self, key: &str) -> Result<(), Failure> {
+    /// Acquires and releases once, and returns how long each took.
+    #[expect(clippy::disallowed_methods, reason = "a bench measures real time")]
+    async fn cycle(&mut self, key: &str) -> Result<[Duration; 2], Failure> {
+        let started = Instant::now();
+        let acquired;
+
         match self {
             Self::Bare(connection, digest) => {
                 cmd("SET")
@@ -109,6 +113,7 @@ impl Client {
                     .arg(30_000)
                     .exec_async(connection)
                     .await?;
+                acquired = started.elapsed();
                 cmd("EVALSHA")
                     .arg(&*digest)
                     .arg(1)
@@ -117,12 +122,18 @@ impl Client {
                     .exec_async(connection)
                     .await?;
             }
-            Self::Redlock(manager) => manager.lock(key).acquire().await?.release().await?,
+            Self::Redlock(manager) => {
+                let lease = manager.lock(key).acquire().await?;
+                acquired = started.elapsed();
+                lease.release().await?;
+            }
         }
-        Ok(())
+
+        Ok([acquired, started.elapsed() - acquired])
     }
 }
 
 const CYCLES: &str = "64 tasks, cluster";
 const HOLDER_CHANGE: &str = "two processes, cluster";
-const TASKS: u32 = 64;
+const TASKS: usize = 64;
+const SIZE: Size = Size::new(2, 5, 50);

@@ -29,11 +29,11 @@ mod workers;
 use blocking::Blocking;
 use clap::Parser as _;
 use contention::Contention;
-use cycles::figures;
 use cycles::workload::Workload;
 use failure::Failure;
 use fencing::Fencing;
 use holder_change::HolderChange;
+use measure::comparison;
 use measure::cpu_latency::CpuWakeLock;
 use measure::servers::servers;
 use options::{Group, Options};
@@ -90,7 +90,7 @@ fn run(options: &Options) -> Result<(), Failure> {
 
     // This comes last, because its subscriber cannot be removed.
     if options.wants(Group::Cycles, Workload::IN_SPAN.name, false) {
-        println!("\n{}", figures::HEAD);
+        println!("\n{}", comparison::head());
         cycles::compare(&Workload::IN_SPAN, &servers(1)?, options.rounds())?;
     }
     Ok(())
@@ -99,10 +99,7 @@ fn run(options: &Options) -> Result<(), Failure> {
 fn cycles(options: &Options) -> Result<(), Failure> {
     let wanted = |workload: &Workload| options.wants(Group::Cycles, workload.name, false);
     let rounds = options.rounds();
-    let mut head = Head::new(format!(
-        "medians of {rounds} interleaved rounds; in brackets the ratio to the floor\n{}",
-        figures::HEAD
-    ));
+    let mut head = Head::new(comparison::head());
     let mut rows = Vec::new();
     for workload in Workload::ALL.iter().filter(|workload| wanted(workload)) {
         head.print();
@@ -158,7 +155,7 @@ fn fencing(options: &Options) -> Result<(), Failure> {
 }
 
 fn blocking(options: &Options) -> Result<(), Failure> {
-    let mut head = Head::new(blocking::HEAD.to_owned());
+    let mut head = Head::new(blocking::head());
     for workload in Blocking::ALL {
         if options.wants(Group::Blocking, workload.name, false) {
             head.print();

@@ -2,173 +2,200 @@
 
 mod library;
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::sync::{PoisonError, RwLock};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use redlock_tests::harness::Server;
 
 use crate::failure::Failure;
+use crate::measure::comparison::{self, CONTROL, Comparison, ROUNDS_OF_SLOW_SUBJECT};
+use crate::measure::cpu_time::cpu_time;
+use crate::measure::figures::Figures;
 use crate::measure::servers::urls;
-use crate::measure::statistics::{micros, quantile};
-use library::Library;
+use crate::measure::size::Size;
+use library::{Cycle, Library};
 
 /// Threads that acquire and release, each its own resource.
 pub(crate) struct Blocking {
     pub(crate) name: &'static str,
     pub(crate) nodes: usize,
     threads: usize,
+    size: Size,
     /// The last node is frozen after the warm-up.
     frozen: bool,
 }
 
-pub(crate) const HEAD: &str = "\
-medians of interleaved rounds; in brackets the ratio to the bare commands, sent one after the other
-blocking                 | subject                  | acquire p50, us  | release p50, us";
-
-/// The number of cycles in a round.
-const CYCLES: usize = 100;
+/// Returns the head of the table.
+pub(crate) fn head() -> String {
+    format!(
+        "threads: redlock is redlock-blocking, rslock is blocked on, and the floor sends to one \
+         node after the other; a round without an end in {} s is not counted\n{}",
+        MAX_TIME.as_secs(),
+        comparison::head()
+    )
+}
 
 /// How long a round may take. A library without a timeout waits for a frozen node until it is thawed.
-const MAX_TIME: Duration = Duration::from_secs(10);
+const MAX_TIME: Duration = Duration::from_secs(5);
 
 impl Blocking {
-    pub(crate) const ALL: [Self; 4] = [
+    pub(crate) const ALL: [Self; 5] = [
+        Self::new("1 node", 1, 1, Size::ALONE),
+        Self::new("1 node, 4 threads", 1, 4, Size::new(12, 10, 100)),
+        Self::new("1 node, 16 threads", 1, 16, Size::new(8, 5, 60)),
+        Self::new("3 nodes", 3, 1, Size::ALONE_SLOWER),
         Self {
-            name: "1 node",
-            nodes: 1,
-            threads: 1,
-            frozen: false,
-        },
-        Self {
-            name: "1 node, 16 threads",
-            nodes: 1,
-            threads: 16,
-            frozen: false,
-        },
-        Self {
-            name: "3 nodes",
-            nodes: 3,
-            threads: 1,
-            frozen: false,
-        },
-        Self {
-            name: "3 nodes, 1 frozen",
-            nodes: 3,
-            threads: 1,
             frozen: true,
+            ..Self::new("3 nodes, 1 frozen", 3, 1, Size::new(1, 3, 3))
         },
     ];
 
+    const fn new(name: &'static str, nodes: usize, threads: usize, size: Size) -> Self {
+        Self {
+            name,
+            nodes,
+            threads,
+            size,
+            frozen: false,
+        }
+    }
+
     pub(crate) fn run(&self, servers: &[Server], rounds: usize) -> Result<(), Failure> {
-        let urls = urls(servers);
-        let cycles = if self.frozen { 3 } else { CYCLES };
-        let mut measured = Library::ALL.map(|_| Vec::new());
-        for _ in 0..if self.frozen { 1 } else { rounds } {
-            for (library, measured) in Library::ALL.into_iter().zip(&mut measured) {
-                measured.extend(self.round(library, &urls, servers, cycles)?);
+        let mut subjects = Vec::from(Library::ALL.map(|library| (library.name(), library)));
+
+        // With a frozen node, a round of the bare commands takes all of `MAX_TIME`.
+        let rounds = if self.frozen {
+            1
+        } else {
+            subjects.push((CONTROL, Library::BareCommands));
+            self.size.rounds(rounds)
+        };
+
+        let comparison = Comparison::measure(&subjects, rounds, |library, round| {
+            if library.is_slow() && round >= ROUNDS_OF_SLOW_SUBJECT {
+                return Ok(None);
             }
-        }
-        let baseline = measured.first().and_then(|rounds| medians(rounds));
-        for (library, rounds) in Library::ALL.into_iter().zip(&measured) {
-            let cells = medians(rounds).map_or_else(
-                || format!("no end within {} s", MAX_TIME.as_secs()),
-                |medians| {
-                    let cell = |place: usize| {
-                        let ratio =
-                            baseline.map(|bare| format!("({:>5.2})", medians[place] / bare[place]));
-                        format!("{:>8.0} {:7}", medians[place], ratio.unwrap_or_default())
-                    };
-                    format!("{} | {}", cell(0), cell(1))
-                },
-            );
-            println!("{:<24} | {:<24} | {cells}", self.name, library.name());
-        }
+            self.round(*library, servers)
+        })?;
+        comparison.print(self.name);
         Ok(())
     }
 
-    /// Runs one round, and returns the median times of acquiring and releasing. Returns `None` if the library did not
-    /// finish within [`MAX_TIME`].
-    fn round(
-        &self,
-        library: Library,
-        urls: &[String],
-        servers: &[Server],
-        cycles: usize,
-    ) -> Result<Option<[f64; 2]>, Failure> {
-        let (ready, is_ready) = sync_channel(1);
-        let (go, may_go) = sync_channel::<()>(1);
-        let (done, is_done) = sync_channel(1);
-        let (urls, threads) = (urls.to_vec(), self.threads);
-        let work = move || -> Result<Vec<[Duration; 2]>, Failure> {
-            let cycle = &library.connect(&urls, threads)?;
-            // Opens connections, loads scripts and fills caches.
-            for _ in 0..3 {
-                cycle(0)?;
-            }
-            ready.send(())?;
-            may_go.recv()?;
-            thread::scope(|scope| {
-                let run = move |thread| {
-                    (0..cycles)
-                        .map(|_| cycle(thread))
-                        .collect::<Result<Vec<_>, _>>()
-                };
-                let others: Vec<_> = (1..threads)
-                    .map(|thread| scope.spawn(move || run(thread)))
-                    .collect();
-                let mut times = run(0)?;
-                for other in others {
-                    times.extend(other.join().map_err(|_| "a library panicked")??);
-                }
-                Ok(times)
-            })
-        };
-        let thread = thread::spawn(move || {
-            // Fails if the main thread has stopped waiting.
-            let _ = done.send(work());
-        });
-        if is_ready.recv().is_err() {
-            return is_done.recv()?.map(|_| None);
-        }
+    /// Runs one round on new connections and threads. Returns `None` if the library did not finish
+    /// within [`MAX_TIME`].
+    fn round(&self, library: Library, servers: &[Server]) -> Result<Option<Figures>, Failure> {
+        let cycle = &library.connect(&urls(servers), self.threads)?;
         let frozen = servers.last().filter(|_| self.frozen);
-        if let Some(node) = frozen {
-            node.freeze();
-        }
-        go.send(())?;
-        let times = is_done.recv_timeout(MAX_TIME);
-        if let Some(node) = frozen {
-            node.thaw();
-        }
-        match times {
-            Ok(times) => {
-                let (mut acquires, mut releases): (Vec<_>, Vec<_>) = times?
-                    .into_iter()
-                    .map(|[acquire, release]| (micros(acquire), micros(release)))
-                    .unzip();
-                Ok(quantile(&mut acquires, 50)
-                    .zip(quantile(&mut releases, 50))
-                    .map(Into::into))
+        let quota = &Quota::new(self.threads * self.size.cycles);
+
+        // Nothing is sent. A channel closes when each thread has dropped its sender, which a thread
+        // that fails or panics does too.
+        let (warming_up, warmed_up) = sync_channel::<()>(0);
+        let (running, ended) = sync_channel::<()>(0);
+        let start = &RwLock::new(());
+
+        thread::scope(|scope| {
+            let before_start = start.write().unwrap_or_else(PoisonError::into_inner);
+
+            let mut threads = Vec::new();
+            for thread in 0..self.threads {
+                let (warming_up, running) = (warming_up.clone(), running.clone());
+                threads.push(scope.spawn(move || {
+                    let _running = running;
+
+                    // Opens connections, loads scripts and fills caches.
+                    for _ in 0..self.size.warm_up {
+                        cycle(thread)?;
+                    }
+                    drop(warming_up);
+
+                    drop(start.read());
+                    Run::measure(cycle, thread, quota)
+                }));
             }
-            Err(RecvTimeoutError::Timeout) => {
-                // The thread ends when the thawed node replies. It must not disturb the next library.
-                thread.join().map_err(|_| "a library panicked")?;
-                Ok(None)
+            drop((warming_up, running));
+            let _ = warmed_up.recv();
+
+            if let Some(node) = frozen {
+                node.freeze();
             }
-            Err(RecvTimeoutError::Disconnected) => Err("a library panicked".into()),
-        }
+            let cpu_before = cpu_time();
+            drop(before_start);
+
+            let has_ended = ended.recv_timeout(MAX_TIME) == Err(RecvTimeoutError::Disconnected);
+            let cpu_after = cpu_time();
+
+            // A thread that waits for the node ends when that replies.
+            if let Some(node) = frozen {
+                node.thaw();
+            }
+            let runs: Vec<_> = threads.into_iter().map(|thread| thread.join()).collect();
+            if !has_ended {
+                return Ok(None);
+            }
+
+            let mut all = Vec::new();
+            for run in runs {
+                all.push(run.map_err(|_| "a library panicked")??);
+            }
+            Ok(figures(all, cpu_after?.saturating_sub(cpu_before?)))
+        })
     }
 }
 
-fn medians(rounds: &[[f64; 2]]) -> Option<[f64; 2]> {
-    let median = |place: usize| {
-        quantile(
-            &mut rounds
-                .iter()
-                .filter_map(|round| round.get(place).copied())
-                .collect::<Vec<_>>(),
-            50,
-        )
-    };
-    Some([median(0)?, median(1)?])
+/// The cycles that are left in a round.
+///
+/// The threads share them. With a number for each, the threads that the system prefers would end
+/// early, and the rest of the round would have fewer threads than its name says.
+struct Quota(AtomicUsize);
+
+impl Quota {
+    const fn new(cycles: usize) -> Self {
+        Self(AtomicUsize::new(cycles))
+    }
+
+    /// Takes a cycle, and returns whether one was left.
+    fn take(&self) -> bool {
+        let one_less = |left: usize| left.checked_sub(1);
+        let taken = self
+            .0
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
+        taken.is_ok()
+    }
+}
+
+/// The cycles of one thread in one round.
+struct Run {
+    started: Instant,
+    ended: Instant,
+    times: Vec<[Duration; 2]>,
+}
+
+impl Run {
+    #[expect(clippy::disallowed_methods, reason = "a bench measures real time")]
+    fn measure(cycle: &Cycle, thread: usize, quota: &Quota) -> Result<Self, Failure> {
+        let started = Instant::now();
+
+        let mut times = Vec::new();
+        while quota.take() {
+            times.push(cycle(thread)?);
+        }
+
+        Ok(Self {
+            started,
+            ended: Instant::now(),
+            times,
+        })
+    }
+}
+
+/// Summarizes the threads of a round, from the start of the first to the end of the last.
+fn figures(runs: Vec<Run>, cpu: Duration) -> Option<Figures> {
+    let started = runs.iter().map(|run| run.started).min()?;
+    let ended = runs.iter().map(|run| run.ended).max()?;
+    let times = runs.into_iter().flat_map(|run| run.times).collect();
+    Figures::new(times, ended.duration_since(started), cpu)
 }

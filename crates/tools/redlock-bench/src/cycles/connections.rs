@@ -6,16 +6,21 @@ use std::time::Duration;
 use redis::Client;
 use redlock_tests::harness::{Relay, SentinelDeployment, Server};
 use redlock_tokio::{Config, Manager};
+use rslock::LockManager;
 
-use super::figures::{self, Figures};
-use super::workload::{Outage, Workload};
+use super::on_new_connections;
+use super::workload::Workload;
 use crate::failure::Failure;
+use crate::measure::comparison::{self, Comparison, with_control};
 use crate::measure::cpu_time::cpu_time;
+use crate::measure::figures::Figures;
 use crate::measure::runtime::in_one_thread;
 use crate::measure::servers::tls_server;
+use crate::measure::size::Size;
 use crate::options::{Group, Options};
 use crate::subject::{Baseline, Call, Kind, Stragglers, Subject};
 
+/// The subjects of all rows but those with TLS, which have `rslock` too.
 const KINDS: [Kind; 2] = [Kind::Baseline, Kind::Redlock];
 
 /// The state of one of three sentinels.
@@ -28,28 +33,31 @@ enum Third {
 }
 
 pub(crate) fn run(options: &Options) -> Result<(), Failure> {
-    let mut head = Some(figures::HEAD);
+    let mut head = Some(comparison::head());
     let mut wants = |name| {
         let wanted = options.wants(Group::Connections, name, false);
         if let Some(head) = head.take_if(|_| wanted) {
-            println!("\nin brackets the ratio to the floor, which waits for no replica\n{head}");
+            println!("\nthe floor waits for no replica\n{head}");
         }
         wanted
     };
-    let workload =
-        |name, tasks| Workload::new(name, 1, tasks, (10_000 / tasks).min(2_000), Outage::None);
-    for (name, tasks) in [("TLS, alone", 1), ("TLS, 64 tasks", 64)] {
+    for (name, tasks, size) in [
+        ("TLS, alone", 1, Size::new(16, 15, 100)),
+        ("TLS, 64 tasks", 64, Size::new(2, 5, 50)),
+    ] {
         if wants(name) {
             let (server, certificates) = tls_server();
             let client = Client::build_with_tls(server.url(), certificates)?;
-            compare(&workload(name, tasks), &client, 0, options.rounds())?;
+            let workload = Workload::new(name, 1, tasks, size);
+            let connect = async |kind| connect(kind, &client, 0).await;
+            on_new_connections(&workload, &Kind::ALL, options.rounds(), connect)?.print(name);
         }
     }
-    for (name, tasks, replicas) in [
-        ("replicas(0), alone", 1, 0),
-        ("replicas(1), alone", 1, 1),
-        ("replicas(0), 64 tasks", 64, 0),
-        ("replicas(1), 64 tasks", 64, 1),
+    for (name, tasks, size, replicas) in [
+        ("replicas(0), alone", 1, Size::ALONE_SLOWER, 0),
+        ("replicas(1), alone", 1, Size::ALONE_SLOWER, 1),
+        ("replicas(0), 64 tasks", 64, Size::new(2, 5, 50), 0),
+        ("replicas(1), 64 tasks", 64, Size::new(2, 5, 50), 1),
     ] {
         if wants(name) {
             let (primary, replica) = (Server::start(), Server::start());
@@ -61,26 +69,28 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
                 .arg(1)
                 .arg(10_000)
                 .exec(&mut primary.connection())?;
-            compare(
-                &workload(name, tasks),
-                &Client::open(primary.url())?,
-                replicas,
-                options.rounds(),
-            )?;
+
+            let client = Client::open(primary.url())?;
+            let workload = Workload::new(name, 1, tasks, size);
+            let connect = async |kind| connect(kind, &client, replicas).await;
+            on_new_connections(&workload, &KINDS, options.rounds(), connect)?.print(name);
         }
     }
-    // A round is longer than the others, so that it has many queries to the sentinels.
-    for (name, tasks, cycles, third) in [
-        ("Sentinel, alone", 1, 5_000, Third::Near),
-        ("Sentinel, 64 tasks", 64, 500, Third::Near),
-        ("Sentinel, one dead, alone", 1, 5_000, Third::Dead),
-        ("Sentinel, one dead, 64 tasks", 64, 500, Third::Dead),
-        ("Sentinel, one far, alone", 1, 5_000, Third::Far),
-        ("Sentinel, one far, 64 tasks", 64, 500, Third::Far),
+    // A round takes about 100 ms or more, so that it has several queries to the sentinels. With a
+    // far sentinel the warm-up is as long, because connecting to that one takes a while.
+    let (alone, many) = (Size::new(4, 50, 500), Size::new(3, 5, 50));
+    let (far_alone, far_many) = (Size::new(2, 500, 500), Size::new(2, 50, 50));
+    for (name, tasks, size, third) in [
+        ("Sentinel, alone", 1, alone, Third::Near),
+        ("Sentinel, 64 tasks", 64, many, Third::Near),
+        ("Sentinel, one dead, alone", 1, alone, Third::Dead),
+        ("Sentinel, one dead, 64 tasks", 64, many, Third::Dead),
+        ("Sentinel, one far, alone", 1, far_alone, Third::Far),
+        ("Sentinel, one far, 64 tasks", 64, far_many, Third::Far),
     ] {
         if wants(name) {
             let deployment = SentinelDeployment::builder().start();
-            let workload = Workload::new(name, 1, tasks, cycles, Outage::None);
+            let workload = Workload::new(name, 1, tasks, size);
             let primary = Client::open(deployment.servers()[0].url())?;
             let (url, _relays) = match third {
                 Third::Near | Third::Dead => (deployment.url(), Vec::new()),
@@ -89,13 +99,14 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
             if matches!(third, Third::Dead) {
                 deployment.sentinel().kill();
             }
-            compare_with(&workload, options.rounds(), async |kind| match kind {
+            let connect = async |kind| match kind {
                 Kind::Baseline => connect(kind, &primary, 0).await,
                 _ => Ok(Subject::Redlock(Manager::single(
                     url.as_str(),
                     Config::default(),
                 )?)),
-            })?;
+            };
+            on_new_connections(&workload, &KINDS, options.rounds(), connect)?.print(name);
         }
     }
     for (name, millis) in [("silence, loopback", 0), ("silence, 1 ms away", 1)] {
@@ -108,67 +119,47 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
             } else {
                 server.url()
             })?;
-            figures::print(name, &in_one_thread(after_silence(&client))?);
+            in_one_thread(after_silence(&client))?.print(name);
         }
     }
     Ok(())
 }
 
 async fn connect(kind: Kind, client: &Client, replicas: u32) -> Result<Subject, Failure> {
-    Ok(if kind == Kind::Baseline {
-        Subject::Baseline(Arc::new(
-            Baseline::connect(&[client.get_connection_info().clone()]).await?,
-        ))
-    } else {
-        Subject::Redlock(Manager::single(
-            client.clone(),
-            Config::builder().replicas(replicas).build()?,
-        )?)
-    })
-}
-
-fn compare(
-    workload: &Workload,
-    client: &Client,
-    replicas: u32,
-    rounds: usize,
-) -> Result<(), Failure> {
-    compare_with(workload, rounds, async |kind| {
-        connect(kind, client, replicas).await
-    })
-}
-
-fn compare_with(
-    workload: &Workload,
-    rounds: usize,
-    connect: impl AsyncFn(Kind) -> Result<Subject, Failure>,
-) -> Result<(), Failure> {
-    let mut measured = KINDS.map(|_| Vec::new());
-    for round in 1..=rounds {
-        for (kind, measured) in KINDS.into_iter().zip(&mut measured) {
-            measured.extend(workload.threads.runtime()?.block_on(async {
-                let subject = connect(kind).await?;
-                workload.warm_up(&subject).await?;
-                workload.run(&subject, round).await
-            })?);
+    Ok(match kind {
+        Kind::Baseline => {
+            let baseline = Baseline::connect(&[client.get_connection_info().clone()]).await?;
+            Subject::Baseline(Arc::new(baseline))
         }
-    }
-    figures::print(workload.name, &measured);
-    Ok(())
+        Kind::Redlock => {
+            let config = Config::builder().replicas(replicas).build()?;
+            Subject::Redlock(Manager::single(client.clone(), config)?)
+        }
+        Kind::Rslock => Subject::Rslock(LockManager::from_clients(vec![client.clone()])),
+    })
 }
 
 /// Uses many connections in turn, each once in 1.5 s.
-async fn after_silence(client: &Client) -> Result<[Vec<Figures>; 2], Failure> {
-    const PAIRS: u32 = 30;
-    let (mut subjects, mut measured) = (Vec::new(), KINDS.map(|_| Vec::new()));
-    for kind in (0..PAIRS).flat_map(|_| KINDS) {
-        subjects.push(connect(kind, client, 0).await?);
+async fn after_silence(client: &Client) -> Result<Comparison, Failure> {
+    const CONNECTIONS: usize = 30;
+    // The fewest that give an interval.
+    const ROUNDS: usize = 6;
+
+    let kinds = with_control(&KINDS);
+    let mut subjects = Vec::new();
+    for _ in 0..CONNECTIONS {
+        for (index, (_, kind)) in kinds.iter().enumerate() {
+            subjects.push((index, connect(*kind, client, 0).await?));
+        }
     }
-    for round in 0..6 {
-        let mut cycles = KINDS.map(|_| (Vec::new(), Duration::ZERO));
-        for subject in &subjects {
-            tokio::time::sleep(Duration::from_millis(1_500) / (2 * PAIRS)).await;
-            let ((times, cpu), before) = (&mut cycles[subject.kind() as usize], cpu_time()?);
+    let pause = Duration::from_millis(1_500) / u32::try_from(subjects.len())?;
+
+    let mut comparison = Comparison::new(&kinds);
+    for round in 0..=ROUNDS {
+        let mut cycles = vec![(Vec::new(), Duration::ZERO); kinds.len()];
+        for (index, subject) in &subjects {
+            tokio::time::sleep(pause).await;
+            let ((times, cpu), before) = (&mut cycles[*index], cpu_time()?);
             times.push(
                 subject
                     .cycle(Call::Acquire, "bench:silence", &mut Stragglers::default())
@@ -176,12 +167,15 @@ async fn after_silence(client: &Client) -> Result<[Vec<Figures>; 2], Failure> {
             );
             *cpu += cpu_time()?.saturating_sub(before);
         }
+
         // The first round connects.
-        for ((times, cpu), measured) in cycles.into_iter().zip(&mut measured).filter(|_| round > 0)
-        {
+        if round == 0 {
+            continue;
+        }
+        for (index, (times, cpu)) in cycles.into_iter().enumerate() {
             let elapsed = times.iter().flatten().sum();
-            measured.extend(Figures::new(times, elapsed, cpu));
+            comparison.record(index, Figures::new(times, elapsed, cpu));
         }
     }
-    Ok(measured)
+    Ok(comparison)
 }

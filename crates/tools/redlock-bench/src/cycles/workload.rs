@@ -1,17 +1,19 @@
 //! Tasks that acquire and release, each its own resource.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use redlock_tests::harness::Server;
 use tokio::task::JoinSet;
 use tracing::Instrument as _;
 
-use super::figures::Figures;
 use crate::failure::Failure;
 use crate::measure::cpu_time::cpu_time;
+use crate::measure::figures::Figures;
 use crate::measure::runtime::Threads;
-use crate::subject::{Call, Kind, Stragglers, Subject};
+use crate::measure::size::Size;
+use crate::subject::{Call, Stragglers, Subject};
 
 /// The number of nodes and tasks, and the conditions under which they run.
 #[derive(Clone, Copy, Debug)]
@@ -19,8 +21,7 @@ pub(crate) struct Workload {
     pub(crate) name: &'static str,
     pub(crate) nodes: usize,
     tasks: usize,
-    /// How often each task acquires and releases in a round.
-    cycles: usize,
+    pub(super) size: Size,
     pub(super) outage: Outage,
     pub(super) threads: Threads,
     call: Call,
@@ -54,33 +55,33 @@ impl Outage {
 
 impl Workload {
     pub(crate) const ALL: [Self; 10] = [
-        Self::new("alone, 1 node", 1, 1, 2_000, Outage::None),
+        Self::new("alone, 1 node", 1, 1, Size::ALONE),
         Self {
             threads: Threads::All,
-            ..Self::new("alone, on all threads", 1, 1, 2_000, Outage::None)
+            ..Self::new("alone, on all threads", 1, 1, Size::ALONE)
         },
-        Self::new("alone, 3 nodes", 3, 1, 1_000, Outage::None),
-        Self::new("alone, 5 nodes", 5, 1, 1_000, Outage::None),
-        Self::new("64 tasks, 1 node", 1, 64, 150, Outage::None),
-        Self::new("64 tasks, 5 nodes", 5, 64, 50, Outage::None),
-        Self::new("1024 tasks, 1 node", 1, 1_024, 10, Outage::None),
-        Self::new("1024 tasks, 5 nodes", 5, 1_024, 4, Outage::None),
-        Self::new("alone, one of 5 frozen", 5, 1, 500, Outage::Frozen),
-        Self::new("alone, one of 5 down", 5, 1, 500, Outage::Down),
+        Self::new("alone, 3 nodes", 3, 1, Size::ALONE_SLOWER),
+        Self::new("alone, 5 nodes", 5, 1, Size::ALONE_SLOWER),
+        Self::new("64 tasks, 1 node", 1, 64, Size::new(3, 5, 50)),
+        Self::new("64 tasks, 5 nodes", 5, 64, Size::new(2, 3, 30)),
+        Self::new("1024 tasks, 1 node", 1, 1_024, Size::new(1, 1, 10)),
+        Self::new("1024 tasks, 5 nodes", 5, 1_024, Size::new(1, 1, 4)),
+        Self {
+            outage: Outage::Frozen,
+            ..Self::new("alone, one of 5 frozen", 5, 1, Size::new(8, 50, 60))
+        },
+        Self {
+            outage: Outage::Down,
+            ..Self::new("alone, one of 5 down", 5, 1, Size::new(8, 50, 60))
+        },
     ];
 
     pub(crate) const IN_SPAN: Self = Self {
         call: Call::RunInSpan,
-        ..Self::new("alone, run in a span", 1, 1, 2_000, Outage::None)
+        ..Self::new("alone, run in a span", 1, 1, Size::ALONE)
     };
 
-    pub(super) const fn new(
-        name: &'static str,
-        nodes: usize,
-        tasks: usize,
-        cycles: usize,
-        outage: Outage,
-    ) -> Self {
+    pub(super) const fn new(name: &'static str, nodes: usize, tasks: usize, size: Size) -> Self {
         // With a single task, a second thread would only wake up and go to sleep again. That makes round trips longer
         // or shorter, differently for each subject.
         let threads = if tasks == 1 {
@@ -92,40 +93,37 @@ impl Workload {
             name,
             nodes,
             tasks,
-            cycles,
-            outage,
+            size,
+            outage: Outage::None,
             threads,
             call: Call::Acquire,
         }
     }
 
-    /// Runs a tenth of a round, without figures.
+    /// Opens connections, loads scripts and fills caches.
     pub(super) async fn warm_up(&self, subject: &Subject) -> Result<(), Failure> {
-        Self {
-            cycles: self.cycles.div_ceil(10),
-            ..*self
-        }
-        .run(subject, 0)
-        .await
-        .map(drop)
+        self.run(subject, self.size.warm_up).await?;
+        Ok(())
     }
 
-    /// Runs one round of a subject. During an outage `rslock` runs only 3 cycles, because each takes it very long.
+    /// Lets each task acquire and release this often.
     #[expect(clippy::disallowed_methods, reason = "a bench measures real time")]
     pub(super) async fn run(
         &self,
         subject: &Subject,
-        round: usize,
+        cycles: usize,
     ) -> Result<Option<Figures>, Failure> {
-        let is_slow = self.outage != Outage::None && subject.kind() == Kind::Rslock;
-        let cycles = if is_slow { 3 } else { self.cycles };
+        // A run ends when a quorum has replied, and so may leave keys on the other nodes. Each run
+        // has resources of its own, or those keys would add up to a refusal.
+        static RUNS: AtomicUsize = AtomicUsize::new(0);
+        let run = RUNS.fetch_add(1, Ordering::Relaxed);
+
         let cpu_before = cpu_time()?;
         let started = Instant::now();
         let mut tasks = JoinSet::new();
         for task in 0..self.tasks {
             let subject = subject.clone();
-            let resource: Arc<str> =
-                format!("bench:{}:{round}:{task}", subject.kind().name()).into();
+            let resource: Arc<str> = format!("bench:{run}:{task}").into();
             let call = self.call;
             let work = async move {
                 let mut times = Vec::with_capacity(cycles);

@@ -14,7 +14,7 @@ use crate::measure::command_count;
 use crate::measure::monotonic::now;
 use crate::measure::runtime::{Threads, in_one_thread};
 use crate::measure::servers::urls;
-use crate::measure::statistics::{mean, micros, quantile};
+use crate::measure::statistics::{Median, mean, micros, quantile};
 use crate::subject;
 use crate::workers::contention_worker::MAX_WAIT;
 use crate::workers::worker_process::WorkerProcess;
@@ -67,7 +67,7 @@ pub(crate) fn on_cluster(name: &str, cluster: &Cluster) -> Result<(), Failure> {
 }
 
 pub(crate) const HEAD: &str = "\
-change of holder         | count | gap p50, us (round trips) | gap mean, us (round trips) | gap p99, us | PING p50, us | PING mean, us | commands each";
+change of holder         | count | gap p50, us | round trips (95 % interval) | gap mean, us (round trips) | gap p99, us | PING p50, us | PING mean, us | commands each";
 
 /// The gaps, and the round trips measured between them.
 #[derive(Debug, Default)]
@@ -83,7 +83,17 @@ impl Measured {
         self.gaps.len() >= MAX_COUNT || started.elapsed() >= MAX_TIME
     }
 
+    /// Divides each gap by the round trip that followed it.
+    fn gap_in_round_trips(&self) -> Option<Median> {
+        let pairs = self.gaps.iter().zip(&self.pings);
+        Median::of(pairs.map(|(gap, ping)| gap / ping).collect())
+    }
+
     fn print(mut self, name: &str, sent: u64) {
+        // This comes first, because `quantile` sorts the gaps.
+        let round_trips = self.gap_in_round_trips();
+        let round_trips = round_trips.map_or_else(String::new, |median| median.to_string());
+
         let count = self.gaps.len() as f64;
         let p50 = quantile(&mut self.gaps, 50).unwrap_or(f64::NAN);
         let p99 = quantile(&mut self.gaps, 99).unwrap_or(f64::NAN);
@@ -92,9 +102,8 @@ impl Measured {
         // Each round trip was a command too.
         let commands = (sent as f64 - self.pings.len() as f64) / count;
         println!(
-            "{name:<24} | {count:>5} | {p50:>17.0} ({:>5.2}) | {gap_mean:>18.0} ({:>5.2}) | {p99:>11.0} | \
-             {ping:>12.0} | {ping_mean:>13.0} | {commands:>13.1}",
-            p50 / ping,
+            "{name:<24} | {count:>5} | {p50:>11.0} | {round_trips:>27} | {gap_mean:>18.0} ({:>5.2}) | \
+             {p99:>11.0} | {ping:>12.0} | {ping_mean:>13.0} | {commands:>13.1}",
             gap_mean / ping_mean
         );
     }
