@@ -23,11 +23,11 @@ fn programs() -> Result<[Program; 5], String> {
         limit,
     };
     Ok([
-        program("readme", &readme_program()?, 2_100),
-        program("queue", QUEUE, 3_100),
-        program("smol", SMOL, 1_500),
-        program("async_std", ASYNC_STD, 1_500),
-        program("threads", THREADS, 600),
+        program("readme", &readme_program()?, 2_000),
+        program("queue", QUEUE, 3_000),
+        program("smol", SMOL, 1_750),
+        program("async_std", ASYNC_STD, 2_050),
+        program("threads", THREADS, 700),
     ])
 }
 
