@@ -46,8 +46,9 @@ pub(crate) fn released() -> Result<(), String> {
 /// `cargo xtask upgrade`: runs current programs beside those of the released states whose commits
 /// begin with `prefix`.
 pub(crate) fn upgrade(prefix: &str) -> Result<(), String> {
+    let commits = upgrade::commits_with(prefix)?;
     let environment = TestEnvironment::with_redis(Form::Short)?;
-    upgrade::run(prefix, &environment).map(print_summary)
+    upgrade::run(&commits, &environment).map(print_summary)
 }
 
 /// Runs plain `cargo test`. Fetches Redis if it is missing, and needs no other tool.

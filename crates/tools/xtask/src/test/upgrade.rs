@@ -9,8 +9,8 @@ use super::not_run::NotRun;
 use crate::api::released;
 use crate::cargo::{cargo, execute, workspace_root};
 
-/// Runs the tests with each released state whose commit begins with `prefix`, also after a failure.
-pub(super) fn run(prefix: &str, environment: &TestEnvironment) -> Result<NotRun, String> {
+/// Returns the released commits that begin with `prefix`. Fails if there is none.
+pub(super) fn commits_with(prefix: &str) -> Result<Vec<String>, String> {
     let mut commits = released::commits()?;
     commits.retain(|commit| commit.starts_with(prefix));
     if commits.is_empty() {
@@ -18,12 +18,16 @@ pub(super) fn run(prefix: &str, environment: &TestEnvironment) -> Result<NotRun,
             "no commit in tests/released/commits begins with {prefix}"
         ));
     }
+    Ok(commits)
+}
 
+/// Runs the tests with each of these released states, also after a failure.
+pub(super) fn run(commits: &[String], environment: &TestEnvironment) -> Result<NotRun, String> {
     let mut not_run = NotRun::default();
     let mut failed = Vec::new();
     for commit in commits {
         println!("\n==== {commit}");
-        let mut tests = tests_with(&released::checkout(&commit)?)?;
+        let mut tests = tests_with(&released::checkout(commit)?)?;
         match environment.run(&mut tests) {
             Ok(entries) => not_run.add(entries),
             Err(reason) => failed.push(format!("with {commit}: {reason}")),
