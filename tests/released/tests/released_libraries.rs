@@ -77,6 +77,8 @@ mod released_tokio {
     mod lease;
     #[path = "9e853c7/crates/redlock-tokio/tests/in_memory/long_names.rs"]
     mod long_names;
+    #[path = "23f9a02/crates/redlock-tokio/tests/stopped_runtime/mod.rs"]
+    mod moved_leases;
 }
 
 #[rustfmt::skip]
