@@ -15,6 +15,10 @@ use crate::lease::Lease;
 /// Use it to limit how many threads or processes do something at the same time: with three
 /// resources, three of them. A [`Lock`](crate::Lock) on one of the resources excludes it.
 ///
+/// With up to 1,024 resources, managers that wait for the same ones take turns. That is best
+/// effort. They race for each free resource if there are more, or if the nodes cannot keep a
+/// waiting line.
+///
 /// ```no_run
 /// # fn example(manager: redlock_blocking::Manager) -> Result<(), redlock_blocking::Error> {
 /// let gpus = manager.lock_any(["gpu:0", "gpu:1", "gpu:2"]);

@@ -4,7 +4,8 @@
 //!   asks the nodes. Those that want any one of many resources search for it together ([`Pools`]).
 //! - [`between_processes`]: managers wait in a line at one node ([`Lines`]). The first of them is
 //!   woken when the key is released ([`Waiter`]). A manager that asks again right after its own
-//!   lease lets the others go first ([`RecentLeases`]).
+//!   lease lets the others go first ([`RecentLeases`]). A pool has one such line for all of its
+//!   resources.
 //!
 //! `between_processes/attempt_rules.rs` says why a caller does not ask now, and `times.rs` for how
 //! long.
@@ -17,10 +18,11 @@ mod times;
 
 pub use self::between_processes::IdleWaiter;
 pub(crate) use self::between_processes::fairness_rules::{
-    Contention, Precedence, RecentLeases, SeriesId, Start,
+    Contention, PoolLoad, Precedence, RecentLeases, SeriesId, Start,
 };
 pub(crate) use self::between_processes::line::{Lines, wake_line};
 pub(crate) use self::between_processes::{Advice, Trigger, Votes, Waiter};
-pub(crate) use self::in_process::pool::{PoolKey, PoolMember, Pools};
+pub(crate) use self::in_process::pool::key::{MAX_LINES, PoolKey};
+pub(crate) use self::in_process::pool::{PoolAttempt, PoolMember, Pools};
 pub(crate) use self::in_process::{AcquireMode, LastAttempt, Permit, PermitGate, Turn};
 pub(crate) use self::times::{MOMENT, random_pause};

@@ -11,6 +11,10 @@ use redlock_core::{Config, Instant};
 /// pause is shorter.
 pub(crate) const MOMENT: Duration = Duration::from_millis(1);
 
+/// The least time for which a manager stays the first in the line of a pool, so that short leases
+/// do not each cost a new place.
+pub(super) const SHORTEST_TURN: Duration = Duration::from_millis(10);
+
 /// The time between two attempts of a caller behind others, in case the first in line cannot
 /// acquire a free resource.
 pub(super) const BEHIND_POLL_INTERVAL: Duration = Duration::from_secs(10);

@@ -262,3 +262,36 @@ async fn overlapping_sets_have_one_holder_for_each_resource() {
     join_all((0..clients).map(client)).await;
     eventually("no key is left", async || keys(&servers, "").is_empty()).await;
 }
+
+/// After a `retry_delay`, a free resource is not left to the first in line. So it is much longer
+/// than the test.
+#[tokio::test(flavor = "multi_thread")]
+async fn managers_that_wait_for_a_pool_are_served_in_order() {
+    let servers = EtcdCluster::start(1);
+    let holder = manager(&servers, patient());
+    let mut held = Vec::new();
+    for name in names(10) {
+        held.push(holder.lock(name).acquire().await.unwrap());
+    }
+
+    let mut waiters = Vec::new();
+    for number in 1..=4 {
+        let any = manager(&servers, patient().retry_delay(HOUR)).lock_any(names(10));
+        waiters.push(tokio::spawn(async move { any.acquire_within(HOUR).await }));
+        eventually("it has a place", async || {
+            keys(&servers, "r000:redlock-line:").len() == number
+        })
+        .await;
+    }
+
+    let mut leases = Vec::new();
+    for waiter in waiters {
+        held.pop().unwrap().release().await.unwrap();
+        let served = tokio::time::timeout(HANG_LIMIT, waiter).await;
+        leases.push(served.unwrap().unwrap().unwrap());
+    }
+    eventually("the line is gone", async || {
+        keys(&servers, "r000:").is_empty()
+    })
+    .await;
+}

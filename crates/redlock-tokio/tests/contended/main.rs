@@ -11,6 +11,8 @@ mod faults;
 mod foreign_keys;
 mod line;
 mod many_resources;
+mod pool_line;
+mod pool_processes;
 mod progress;
 mod replicas;
 mod stale_writes;

@@ -11,6 +11,7 @@ mod lock_all;
 mod locks;
 mod long_names;
 mod pool;
+mod pool_turns;
 mod preemption;
 mod readers_writers;
 mod run_within;

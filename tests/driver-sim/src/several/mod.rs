@@ -3,5 +3,6 @@
 mod lock_all;
 mod lock_any;
 mod locks;
+mod pool_line;
 pub(crate) mod setup;
 mod waiters;

@@ -3,13 +3,15 @@
 //! A caller that does not wait tries each resource once. With a few resources, a caller that waits
 //! joins the waiting *line* of each. With many, it takes part in a *search*: the callers of a
 //! manager that want the same resources form a *pool*, which tells them which one to try next.
+//! The pool waits in one line for all of its resources.
 //!
-//! Leases of a manager that follow each other on a resource form a *series*. An attempt without a
-//! wait continues it, unless other callers have [`Precedence`].
+//! Leases of a manager that follow each other on a resource form a *series*, and so do those of a
+//! pool. An attempt without a wait continues it, unless other callers have [`Precedence`].
 
 use std::future::{pending, poll_fn};
 use std::hash::BuildHasher as _;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -22,7 +24,9 @@ use redlock_core::{Config, ConfigError, Error, Instant, NotAcquired, NotAcquired
 use crate::api::lease::Lease;
 use crate::api::lock::Lock;
 use crate::runtime::{Runtime, timeout};
-use crate::wait::{AcquireMode, PoolKey, PoolMember, Precedence};
+use crate::wait::{
+    AcquireMode, MAX_LINES, MOMENT, PoolAttempt, PoolKey, PoolLoad, PoolMember, Precedence, Start,
+};
 
 /// One call of an [`AnyLock`](super::AnyLock).
 pub(super) struct Choice<'a, R> {
@@ -41,6 +45,13 @@ enum FirstPass<R: Runtime> {
     Acquired(Lease<R>),
     /// There are no failures if each resource was skipped.
     Failed(Failures),
+}
+
+/// A lease that an attempt of a search has acquired.
+struct Found<R: Runtime> {
+    lease: Lease<R>,
+    /// The manager has waited in the pool's line for it.
+    follows_wait: bool,
 }
 
 impl<R: Runtime> Choice<'_, R> {
@@ -64,7 +75,7 @@ impl<R: Runtime> Choice<'_, R> {
         let acquired = if self.locks.len() <= MAX_LINES {
             self.wait_for_each().await
         } else {
-            self.search(self.join()).await
+            self.wait_in_pool().await
         };
 
         // The failure may be that of a single attempt, but a caller with a time limit has waited.
@@ -126,14 +137,14 @@ impl<R: Runtime> Choice<'_, R> {
         // If each caller waited in the line of each resource, the cost would be callers times
         // resources. So only the earliest callers of the pool (its *front*) do. A caller that has
         // not got there when its time is nearly over searches instead.
-        let member = self.join();
+        let member = self.join(None);
         let timeout = timeout::sleep_in_task(self.runtime, self.last_attempt_at());
         let has_timed_out = matches!(
             select(pin!(member.reach_front()), pin!(timeout)).await,
             Either::Right(_)
         );
         if has_timed_out {
-            return self.search(member).await;
+            return self.search(&member).await;
         }
 
         let mode = match self.mode {
@@ -172,11 +183,39 @@ impl<R: Runtime> Choice<'_, R> {
         }
     }
 
-    /// Acquires one of many resources, in a search that the callers of the manager share.
+    /// Acquires one of many resources. If the manager has just held one, other managers may go
+    /// first.
+    async fn wait_in_pool(&self) -> Result<Lease<R>, Error> {
+        let recent = &self.locks[0].acquirer().context().recent;
+        let start = match self.line() {
+            Some(line) => recent.on_pool_caller(line, self.begun, self.config.retry_delay()),
+            None => None,
+        };
+        let member = self.join(start.as_ref());
+
+        if start == Some(Start::AfterMoment) {
+            // Without a runtime, the search fails too.
+            let _ = timeout::sleep_in_task(self.runtime, self.begun.saturating_add(MOMENT)).await;
+        }
+
+        let acquired = self.search(&member).await;
+
+        // The caller may block its runtime next, or let it go idle. So the tasks that give up the
+        // place run first: it would hold up the other managers until it expires.
+        let has_place = member.is_in_line();
+        drop(member);
+        if has_place {
+            timeout::yield_now().await;
+        }
+
+        acquired
+    }
+
+    /// Acquires a resource in a search that the callers of the manager share.
     ///
     /// After its deadline, the caller fails once the pool has a failure to report and its own
     /// attempts have ended. After the later [`limit`](Self::limit), it does not wait for them.
-    async fn search(&self, member: PoolMember<'_>) -> Result<Lease<R>, Error> {
+    async fn search(&self, member: &PoolMember<'_>) -> Result<Lease<R>, Error> {
         let mut attempts = FuturesUnordered::new();
         let deadline = self.begun.saturating_add(self.max_wait());
         let mut deadline = pin!(maybe_done(timeout::sleep_in_task(self.runtime, deadline)));
@@ -196,7 +235,7 @@ impl<R: Runtime> Choice<'_, R> {
             loop {
                 while let Poll::Ready(Some(result)) = attempts.poll_next_unpin(cx) {
                     match result {
-                        Ok(Some(lease)) => return Poll::Ready(Ok(lease)),
+                        Ok(Some(found)) => return Poll::Ready(Ok(self.keep(found, failed))),
                         Ok(None) => failed += 1,
                         Err(error) => return Poll::Ready(Err(error)),
                     }
@@ -205,6 +244,15 @@ impl<R: Runtime> Choice<'_, R> {
                 let is_past_deadline = deadline.as_mut().poll(cx).is_ready();
                 if is_past_deadline {
                     let must_end = limit.as_mut().poll(cx).is_ready();
+
+                    if !must_end
+                        && attempts.is_empty()
+                        && let Some(attempt) = member.attempt_out_of_turn()
+                    {
+                        attempts.push(self.try_resource(attempt));
+                        continue;
+                    }
+
                     match member.poll_failure(must_end, cx) {
                         Some(failure) if must_end || attempts.is_empty() => {
                             return Poll::Ready(Err(failure.into()));
@@ -232,32 +280,66 @@ impl<R: Runtime> Choice<'_, R> {
                     return Poll::Pending;
                 };
 
-                // Each attempt reports to the pool, and has no lease if it was refused.
-                attempts.push(async move {
-                    let lock = &self.locks[attempt.index()];
-                    match lock.acquire_part(AcquireMode::Once, self.begun).await {
-                        Ok(lease) => {
-                            attempt.on_acquired(lease.lost().or_released());
-                            Ok(Some(lease))
-                        }
-                        Err(Error::NotAcquired(failure)) => {
-                            let is_common = is_common(lock, &failure);
-                            attempt.on_failed(failure, is_common);
-                            Ok(None)
-                        }
-                        Err(error) => Err(error),
-                    }
-                });
+                attempts.push(self.try_resource(attempt));
             }
         })
         .await
     }
 
-    fn join(&self) -> PoolMember<'_> {
+    /// Makes an attempt of a search, and reports its result to the pool. Returns no lease if it has
+    /// failed.
+    async fn try_resource(&self, attempt: PoolAttempt<'_>) -> Result<Option<Found<R>>, Error> {
+        let lock = &self.locks[attempt.index()];
+        match lock.acquire_part(AcquireMode::Once, self.begun).await {
+            Ok(lease) => {
+                let follows_wait = attempt.follows_wait();
+                attempt.on_acquired(lease.lost().or_released());
+                Ok(Some(Found {
+                    lease,
+                    follows_wait,
+                }))
+            }
+            Err(Error::NotAcquired(failure)) => {
+                let is_common = is_common(lock, &failure);
+                attempt.on_failed(failure, is_common);
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the lease that ends a search after `failed` attempts, and notes what the next caller
+    /// needs to know to let other managers go first.
+    fn keep(&self, found: Found<R>, failed: usize) -> Lease<R> {
+        let others_have_refused = failed >= self.locks.len() - 1;
+        let load = if found.follows_wait {
+            PoolLoad::Contended
+        } else if others_have_refused {
+            PoolLoad::Full
+        } else {
+            PoolLoad::Open
+        };
+
+        if let Some(line) = self.line() {
+            found.lease.enter_pool_series(line, load);
+        }
+        found.lease
+    }
+
+    /// Returns the name of the pool's line, unless the caller waits without one.
+    fn line(&self) -> Option<&Arc<str>> {
+        if self.config.wake_on_release() {
+            self.key.line()
+        } else {
+            None
+        }
+    }
+
+    fn join(&self, start: Option<&Start>) -> PoolMember<'_> {
         self.locks[0]
             .acquirer()
             .pools()
-            .join(self.key, self.config, self.seed)
+            .join(self.key, self.config, self.seed, start)
     }
 
     /// How long the caller waits.
@@ -357,6 +439,3 @@ pub(super) fn no_resource() -> Error {
     }
     .into()
 }
-
-/// The most resources in whose lines one caller waits.
-const MAX_LINES: usize = 8;

@@ -15,6 +15,8 @@ use crate::wait::{LastAttempt, Permit, SeriesId, Turn};
 pub(crate) struct LeaseTurn {
     turn: Turn,
     series: SeriesState,
+    /// The series of the pool from which a caller of `lock_any` has got the lease.
+    pool_series: Option<SeriesId>,
 }
 
 #[derive(Clone, Copy)]
@@ -30,6 +32,7 @@ impl LeaseTurn {
         Self {
             turn,
             series: SeriesState::Entered(series),
+            pool_series: None,
         }
     }
 
@@ -78,6 +81,17 @@ impl LeaseTurn {
         } else {
             None
         }
+    }
+
+    /// Notes that the lease belongs to the series of a pool too.
+    pub(crate) const fn enter_pool_series(&mut self, id: SeriesId) {
+        self.pool_series = Some(id);
+    }
+
+    /// Returns the series of the pool to leave, if the lease has one and has not left it.
+    #[inline]
+    pub(crate) const fn leave_pool_series(&mut self) -> Option<SeriesId> {
+        self.pool_series.take()
     }
 
     /// Returns the series to leave, unless the lease has left it.

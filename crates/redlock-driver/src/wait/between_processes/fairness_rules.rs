@@ -24,7 +24,7 @@ use crate::runtime::lock;
 /// asks. A manager that never had to wait knows of no others. It pauses from time to time so that
 /// others can acquire the resource, and more rarely while none does.
 ///
-/// Each resource has a series of its own, which stays:
+/// Each resource has a series of its own, and so has each pool with a line. A series stays:
 ///
 /// - while a lease is being acquired or held;
 /// - for [`LINE_MEMORY`] after that if others are known to wait, for at least [`MAX_PLACES`]
@@ -63,6 +63,8 @@ struct Series {
     /// How long the series had lasted when others last got a chance.
     yielded_after: Duration,
     contention: Option<Contention>,
+    /// A lease has got the last free resource of its pool since others last got a chance.
+    was_pool_full: bool,
 }
 
 /// How a manager has learnt of others.
@@ -72,6 +74,17 @@ pub(crate) enum Contention {
     Line(Arc<str>),
     /// It was refused, and there is no line.
     NoLine,
+}
+
+/// What a caller has seen of a pool before it got its lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PoolLoad {
+    /// It has not waited in the line, and other resources may be free.
+    Open,
+    /// It has not waited in the line, but all other resources have refused it.
+    Full,
+    /// It has waited in the line for its turn.
+    Contended,
 }
 
 /// What a caller does before its first attempt.
@@ -165,6 +178,48 @@ impl RecentLeases {
         continued.ended = series.ended;
         *series = continued;
         Precedence::Ours
+    }
+
+    /// Returns how a caller lets others go first, if it does, in the pool whose line has this name.
+    /// The caller enters the series only with its lease.
+    pub(crate) fn on_pool_caller(
+        &self,
+        line: &Arc<str>,
+        now: Instant,
+        retry_delay: Duration,
+    ) -> Option<Start> {
+        let id = SeriesId::of(line);
+        let mut shard = self.shard(id);
+        let series = shard.series.get_mut(&id)?;
+
+        // Several leases of a pool can end together, so the next callers need that time too.
+        let ended = series.ended;
+        let start = series.on_caller(id, now, now, retry_delay);
+        series.ended = ended;
+
+        // A moment is too short for distant managers. If they may be waiting, the line tells.
+        let is_time_to_yield = start == Some(Start::AfterMoment);
+        if is_time_to_yield && mem::take(&mut series.was_pool_full) {
+            return Some(Start::InLine(Arc::clone(line)));
+        }
+        start
+    }
+
+    /// Adds a lease to the series of the pool whose line has this name, until
+    /// [`leave`](Self::leave).
+    pub(crate) fn enter_pool(&self, line: &Arc<str>, now: Instant, load: PoolLoad) -> SeriesId {
+        // The caller has let others go first before its search.
+        let retry_delay = None;
+        let (id, _) = self.enter(line, now, now, retry_delay);
+
+        if let Some(series) = self.shard(id).series.get_mut(&id) {
+            match load {
+                PoolLoad::Open => {}
+                PoolLoad::Full => series.was_pool_full = true,
+                PoolLoad::Contended => series.restart(Some(Contention::Line(Arc::clone(line)))),
+            }
+        }
+        id
     }
 
     pub(crate) fn on_contention(&self, id: SeriesId, contention: Contention) {
@@ -289,6 +344,7 @@ impl Series {
         self.since = None;
         self.yielded_after = Duration::ZERO;
         self.contention = contention;
+        self.was_pool_full = false;
     }
 }
 
@@ -391,6 +447,33 @@ mod tests {
         let recent = RecentLeases::default();
         use_names(&recent, "contended", 200_000, Some(&Contention::NoLine));
         assert!(capacity(&recent) < 120_000, "{}", capacity(&recent));
+    }
+
+    #[test]
+    fn contended_pools_take_bounded_memory() {
+        let recent = RecentLeases::default();
+        for number in 0..100_000 {
+            let line = format!("pool:{number}").into();
+            let id = recent.enter_pool(&line, at(number), PoolLoad::Contended);
+            recent.leave(id, Some(at(number)));
+        }
+        assert!(capacity(&recent) < 16_000, "{}", capacity(&recent));
+    }
+
+    #[test]
+    fn caller_of_a_pool_begins_in_line_only_soon_after_a_wait() {
+        let line = Arc::from("pool");
+        for (idle, expected) in [
+            (1_000, Some(Start::InLine(Arc::clone(&line)))),
+            (1_001, None),
+        ] {
+            let recent = RecentLeases::default();
+            let id = recent.enter_pool(&line, at(0), PoolLoad::Contended);
+            recent.leave(id, Some(at(60_000)));
+
+            let start = recent.on_pool_caller(&line, at(60_000 + idle), RETRY_DELAY.unwrap());
+            assert_eq!(start, expected);
+        }
     }
 
     #[test]

@@ -1,29 +1,35 @@
 //! Callers of one manager that want any one of many resources (a *pool*) search for free ones
-//! together.
+//! together. Managers that wait for the same pool take turns in one line.
 
+pub(in crate::wait) mod key;
+mod line_rules;
+mod place;
 mod search_rules;
 mod shared;
 mod task;
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::{Arc, Mutex};
 use std::task::Context;
 use std::time::Duration;
 
 use redlock_core::{Config, Error, NotAcquired};
 
+use self::key::PoolKey;
 use self::search_rules::{AttemptResult, Candidate, Search};
 use self::shared::{CallerStep, PoolCaller};
 use self::task::Pool;
 use crate::node::Node;
 use crate::runtime::{Runtime, fork, lock};
+use crate::wait::between_processes::fairness_rules::Start;
+use crate::wait::between_processes::line::Lines;
 use crate::wait::times::retry_delay;
 
 /// The pools in which callers of one manager search.
 pub(crate) struct Pools {
     nodes: Arc<[Node]>,
+    lines: Arc<Lines>,
     pools: Mutex<BTreeMap<PoolId, UsedPool>>,
 }
 
@@ -44,46 +50,40 @@ struct PoolId {
     wake_on_release: bool,
 }
 
-/// The resources of a pool.
-#[derive(Clone)]
-pub(crate) struct PoolKey {
-    resources: Arc<[Arc<str>]>,
-    hash: u64,
-}
-
-impl PoolKey {
-    /// Callers search together if they give the same resources in the same order.
-    pub(crate) fn new(resources: Arc<[Arc<str>]>) -> Self {
-        let mut hasher = DefaultHasher::new();
-        resources.hash(&mut hasher);
-        Self {
-            resources,
-            hash: hasher.finish(),
-        }
-    }
-}
-
 impl Pools {
-    pub(crate) fn new(nodes: Arc<[Node]>) -> Self {
+    pub(crate) fn new(nodes: Arc<[Node]>, lines: Arc<Lines>) -> Self {
         Self {
             nodes,
+            lines,
             pools: Mutex::default(),
         }
     }
 
-    /// Adds a caller to the search in a pool, which must not be empty.
-    pub(crate) fn join(&self, key: &PoolKey, config: &Config, seed: u64) -> PoolMember<'_> {
+    /// Adds a caller to the search in a pool, which must not be empty. If the caller begins the
+    /// search, `start` says whether that waits in the line before it scans.
+    pub(crate) fn join(
+        &self,
+        key: &PoolKey,
+        config: &Config,
+        seed: u64,
+        start: Option<&Start>,
+    ) -> PoolMember<'_> {
         let id = PoolId {
-            hash: key.hash,
-            size: key.resources.len(),
+            hash: key.hash(),
+            size: key.resources().len(),
             retry_delay: retry_delay(config),
             wake_on_release: config.wake_on_release(),
         };
 
         let mut pools = lock(&self.pools);
         let used = pools.entry(id).or_insert_with(|| {
-            let resources = Arc::clone(&key.resources);
-            let pool = Arc::new(Pool::new(resources, Arc::clone(&self.nodes), config, seed));
+            let nodes = Arc::clone(&self.nodes);
+            let lines = Arc::clone(&self.lines);
+            let pool = Arc::new(Pool::new(key.clone(), nodes, lines, config, seed));
+
+            if let Some(Start::InLine(_)) = start {
+                pool.search().update(Search::start_in_line);
+            }
             UsedPool { pool, callers: 0 }
         });
         used.callers += 1;
@@ -144,7 +144,7 @@ impl PoolMember<'_> {
         }
     }
 
-    /// Lets a scan that has paused try one resource.
+    /// Lets a scan that has paused try one resource, and starts one that is deferred.
     pub(crate) fn try_one_more(&self) {
         self.pool.search().update(Search::try_one_more);
     }
@@ -153,6 +153,18 @@ impl PoolMember<'_> {
     pub(crate) fn further_attempt(&self) -> Option<PoolAttempt<'_>> {
         let candidate = self.pool.search().update(Search::take_further_candidate)?;
         Some(self.attempt(candidate))
+    }
+
+    /// Returns an attempt on a free resource that is left to other managers, for a caller whose
+    /// time is over.
+    pub(crate) fn attempt_out_of_turn(&self) -> Option<PoolAttempt<'_>> {
+        let candidate = self.pool.search().take_out_of_turn(self.caller.number)?;
+        Some(self.attempt(candidate))
+    }
+
+    /// Whether the manager has a place in the pool's line.
+    pub(crate) fn is_in_line(&self) -> bool {
+        self.pool.search().read(Search::is_in_line)
     }
 
     /// Returns the failure for a caller whose time is over, once the pool has been searched or if
@@ -210,6 +222,11 @@ impl PoolAttempt<'_> {
     /// The position of the resource in its [`PoolKey`].
     pub(crate) const fn index(&self) -> usize {
         self.candidate.index
+    }
+
+    /// Whether the manager has waited in the line for this attempt.
+    pub(crate) const fn follows_wait(&self) -> bool {
+        self.candidate.follows_wait
     }
 
     /// Reports a lease, with a future that resolves when it ends.

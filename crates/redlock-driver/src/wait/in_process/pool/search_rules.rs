@@ -4,13 +4,18 @@
 //! `retry_delay`, or rarely if all resources are watched. A resource that is reported as free is
 //! tried at once. Each attempt goes to the earliest caller that has none, so the number of commands
 //! does not grow with the number of callers that wait.
+//!
+//! While other managers are before this one in the pool's line, the scan does not start again, and
+//! [`PoolLine`] decides which free resources are tried.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::task::Waker;
 use std::time::Duration;
 
-use redlock_core::NotAcquired;
+use redlock_core::{Instant, NotAcquired, Outcome};
 
+use super::line_rules::{LineEvent, PoolLine};
 use crate::runtime::WakeOnDrop;
 use crate::wait::times::MOMENT;
 
@@ -27,8 +32,11 @@ pub(super) struct Search {
     budget: usize,
     /// Resources whose attempt was cancelled or had a fault. The scan tries them first.
     again: BTreeSet<usize>,
-    /// Resources that are reported as free.
+    /// Resources that are reported as free, and are to be tried.
     free: BTreeSet<usize>,
+    line: PoolLine,
+    /// The first scan has not begun, because other managers go first.
+    is_scan_deferred: bool,
     in_flight: usize,
     /// How many attempts have a result.
     results: usize,
@@ -39,8 +47,8 @@ pub(super) struct Search {
     refusal: Option<NotAcquired>,
     /// The last failure that was no refusal, until its resource has another result.
     fault: Option<ResourceFault>,
-    /// The longest random delay before a free resource is reported. All waiting processes see the
-    /// same release, and would split the votes. So it grows while others are faster.
+    /// The longest random delay before a free resource is tried. Managers that race see the same
+    /// release, and would split the votes. So it grows while others are faster.
     backoff: Duration,
     retry_delay: Duration,
     /// The callers that have no attempt.
@@ -62,6 +70,15 @@ pub(super) struct Candidate {
     pub(super) index: usize,
     /// It was reported as free, and does not come from the scan.
     is_reported: bool,
+    /// The manager has waited in the line for its turn.
+    pub(super) follows_wait: bool,
+}
+
+/// How long a free resource is not tried.
+pub(super) struct Delay {
+    pub(super) fixed: Duration,
+    /// The longest random time that is added.
+    pub(super) backoff: Duration,
 }
 
 pub(super) enum AttemptResult {
@@ -93,6 +110,14 @@ impl Search {
         }
     }
 
+    /// Lets a new search begin in the line. Its scan would take the resource that the manager has
+    /// just released, before the waiting managers are notified.
+    pub(super) fn start_in_line(&mut self) {
+        self.budget = 0;
+        self.is_scan_deferred = true;
+        self.on_line_event(LineEvent::OthersWait);
+    }
+
     /// Adds a caller, and returns its number.
     pub(super) fn join(&mut self) -> u64 {
         self.add_budget(1);
@@ -119,6 +144,18 @@ impl Search {
         Some(self.begin_attempt())
     }
 
+    /// Assigns a resource that is left to other managers to a caller whose time is over. The first
+    /// in line may have failed, and that must not fail the caller.
+    pub(super) fn take_candidate_out_of_turn(&mut self) -> Option<Candidate> {
+        if !self.may_send() {
+            return None;
+        }
+
+        let index = self.line.take_left(self.position)?;
+        self.in_flight += 1;
+        Some(self.candidate(index, true))
+    }
+
     /// Chooses the next resource: one that is reported as free, one to try again, or else the next
     /// of the scan.
     fn begin_attempt(&mut self) -> Candidate {
@@ -129,10 +166,7 @@ impl Search {
         let next_free = self.free.range(self.position..).chain(&self.free).next();
         if let Some(&index) = next_free {
             self.free.remove(&index);
-            return Candidate {
-                index,
-                is_reported: true,
-            };
+            return self.candidate(index, true);
         }
 
         let index = match self.again.pop_first() {
@@ -140,9 +174,14 @@ impl Search {
             // `has_candidate` holds and both sets are empty, so the scan has budget left.
             None => self.advance_scan(),
         };
+        self.candidate(index, false)
+    }
+
+    const fn candidate(&self, index: usize, is_reported: bool) -> Candidate {
         Candidate {
             index,
-            is_reported: false,
+            is_reported,
+            follows_wait: self.line.has_waited_for_turn(self.has_paused),
         }
     }
 
@@ -165,6 +204,10 @@ impl Search {
             self.fault.take_if(|fault| fault.index == candidate.index);
         }
 
+        if matches!(result, AttemptResult::Acquired) {
+            self.line.on_acquired();
+        }
+
         match result {
             AttemptResult::Cancelled => {
                 self.again.insert(candidate.index);
@@ -180,7 +223,7 @@ impl Search {
             }
         }
 
-        if self.in_flight == 0 && !self.can_scan() {
+        if self.in_flight == 0 && !self.can_scan() && !self.is_scan_deferred {
             self.has_paused = true;
         }
 
@@ -189,14 +232,19 @@ impl Search {
         // also check after each round whether they have seen enough.
         let ends_round = self.results.is_multiple_of(self.size);
         if self.has_paused || self.is_unreachable || ends_round {
-            woken.extend(std::mem::take(&mut self.overdue).into_values());
+            woken.extend(mem::take(&mut self.overdue).into_values());
         }
     }
 
     /// Keeps a failure for the callers that give up, and doubles the backoff after a lost race.
     fn on_failure(&mut self, candidate: Candidate, failure: NotAcquired) {
-        // The resource was free, so another process may have been faster.
-        if candidate.is_reported {
+        // The resource was free, so another process may have been faster. The first in line backs
+        // off only after a split vote, as with the first of another line. Otherwise it would lose
+        // each race with a manager that takes its own resource again.
+        let mut outcomes = failure.quorum.nodes.iter().map(|node| &node.outcome);
+        let has_split_votes = outcomes.any(|outcome| *outcome == Outcome::Yes);
+        let must_back_off = has_split_votes || !self.line.is_first();
+        if candidate.is_reported && must_back_off {
             let doubled = self.backoff.max(MOMENT).saturating_mul(2);
             self.backoff = doubled.min(self.retry_delay);
         }
@@ -231,8 +279,9 @@ impl Search {
         woken.extend(self.idle.values().cloned());
     }
 
-    /// Lets a scan that has paused try one resource.
+    /// Lets a scan that has paused try one resource, and starts one that is deferred.
     pub(super) fn try_one_more(&mut self) {
+        self.start_deferred_scan();
         self.budget = self.budget.max(1);
     }
 
@@ -240,15 +289,78 @@ impl Search {
         self.results
     }
 
-    pub(super) const fn has_paused(&self) -> bool {
-        self.has_paused
+    /// Whether callers wait for releases, and not only for the first scan.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.has_paused || self.line.is_joined()
     }
 
-    pub(super) const fn backoff(&self) -> Duration {
-        self.backoff
+    pub(super) fn is_in_line(&self) -> bool {
+        self.line.is_joined()
     }
 
+    /// Returns when the manager goes to the back of the line. `None` until it has a lease as the
+    /// first.
+    pub(super) const fn end_of_turn(&self) -> Option<Instant> {
+        self.line.end_of_turn()
+    }
+
+    /// Follows the manager's place in the line.
+    pub(super) fn on_line_event(&mut self, event: LineEvent) {
+        let was_behind = self.line.is_behind();
+        let was_first = self.line.is_first();
+        self.line.on_event(event);
+
+        let falls_behind = self.line.is_behind() && !was_behind;
+        if falls_behind {
+            self.line.leave_to_others(&mut self.free);
+        }
+
+        // The others leave free resources to the first, so it has no race to avoid.
+        let becomes_first = self.line.is_first() && !was_first;
+        if becomes_first {
+            self.backoff = Duration::ZERO;
+        }
+
+        let stops_waiting_for_others = was_behind && !self.line.is_behind();
+        if becomes_first || stops_waiting_for_others {
+            self.free.append(&mut self.line.take_all());
+            self.start_deferred_scan();
+        }
+    }
+
+    /// Takes a resource that a watch reports as free. [`end_delay`](Self::end_delay) must follow
+    /// after the returned delay.
+    pub(super) fn on_free(&mut self, index: usize) -> Delay {
+        let backoff = if self.backoff > MOMENT {
+            self.backoff
+        } else {
+            Duration::ZERO
+        };
+
+        Delay {
+            fixed: self.line.on_free(index),
+            backoff,
+        }
+    }
+
+    /// Lets a free resource be tried, unless it is left to other managers.
+    pub(super) fn end_delay(&mut self, index: usize) {
+        let demand = (self.idle.len() + self.in_flight).max(1);
+        if self.line.end_delay(index, demand) {
+            self.free.insert(index);
+        }
+    }
+
+    /// Lets a resource be tried that has stayed free for a `retry_delay`.
+    pub(super) fn on_still_free(&mut self, index: usize) {
+        self.on_line_event(LineEvent::StaysFree);
+        self.set_free(index, true);
+    }
+
+    /// Lets a resource be tried at once, or forgets that it was free.
     pub(super) fn set_free(&mut self, index: usize, is_free: bool) {
+        self.line.forget(index);
+
         if is_free {
             self.free.insert(index);
         } else {
@@ -289,17 +401,29 @@ impl Search {
     }
 
     fn has_candidate(&self) -> bool {
-        let may_send = !self.is_unreachable && self.in_flight < MAX_IN_FLIGHT;
         let has_resource = self.can_scan() || !self.free.is_empty();
-        may_send && has_resource
+        self.may_send() && has_resource
+    }
+
+    const fn may_send(&self) -> bool {
+        !self.is_unreachable && self.in_flight < MAX_IN_FLIGHT
     }
 
     fn can_scan(&self) -> bool {
         self.budget > 0 || !self.again.is_empty()
     }
 
+    /// Lets the scan try more resources, unless it would take them from the first in line.
     fn add_budget(&mut self, more: usize) {
-        self.budget = (self.budget + more).min(self.size);
+        if !self.line.is_behind() {
+            self.budget = (self.budget + more).min(self.size);
+        }
+    }
+
+    fn start_deferred_scan(&mut self) {
+        if mem::take(&mut self.is_scan_deferred) {
+            self.budget = self.size;
+        }
     }
 }
 

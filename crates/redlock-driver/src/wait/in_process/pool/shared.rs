@@ -10,6 +10,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use redlock_core::Error;
 
+use super::line_rules::LineEvent;
 use super::search_rules::{AttemptResult, Candidate, Search};
 use crate::runtime::{WakeOnDrop, lock};
 
@@ -139,6 +140,17 @@ impl SharedSearch {
         })
     }
 
+    /// Assigns a resource that is left to other managers to a caller without an attempt.
+    pub(super) fn take_out_of_turn(&self, number: u64) -> Option<Candidate> {
+        // Declared here, so that it is dropped after the lock is released.
+        let mut old_waker = None;
+        self.update(|search| {
+            let candidate = search.take_candidate_out_of_turn()?;
+            old_waker = search.set_idle(number, None);
+            Some(candidate)
+        })
+    }
+
     /// Lets the task, if there is one, wait for the end of the lease on a resource.
     pub(super) fn on_acquired(&self, index: usize, ended: impl Future + Send + 'static) {
         let mut state = lock(&self.0);
@@ -170,17 +182,19 @@ impl SharedSearch {
         state.task_waker = Some(cx.waker().clone());
         leases.extend(state.leases.drain(..));
 
-        if state.search.has_paused() {
+        if state.search.is_waiting() {
             PoolPhase::Waiting
         } else {
             PoolPhase::FirstScan
         }
     }
 
-    /// Wakes the idle callers, so that one of them starts another task.
+    /// Notes that the task has lost its place in the line, and wakes the idle callers, so that one
+    /// of them starts another task.
     pub(super) fn on_task_stopped(&self) {
         self.change(|state, woken| {
             state.has_task = false;
+            state.search.on_line_event(LineEvent::PlaceEnded);
             state.search.wake_idle(woken);
         });
     }

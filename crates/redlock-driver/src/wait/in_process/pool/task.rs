@@ -1,7 +1,7 @@
 //! The task that a pool has while callers wait for any one of its resources.
 //!
 //! It watches the keys, and reports free ones to the search. It also keeps the *scan* going, which
-//! tries one resource after the other.
+//! tries one resource after the other, and keeps the manager's place in the pool's line.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -9,21 +9,28 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::future::FusedFuture as _;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use redlock_core::{Config, Instant, quorum};
 
+use super::key::{MAX_WATCHED, PoolKey};
+use super::line_rules::LineEvent;
+use super::place::PoolPlace;
 use super::search_rules::Search;
 use super::shared::{PoolPhase, SharedSearch};
 use crate::node::Node;
 use crate::request::{KeyState, KeyWatch};
 use crate::runtime::{OnDrop, Runtime, timeout};
-use crate::wait::times::{MOMENT, fallback_poll_interval, random_pause, retry_delay};
+use crate::wait::between_processes::line::Lines;
+use crate::wait::times::{fallback_poll_interval, random_pause, retry_delay};
 
 /// Resources of which each caller wants one, and the search among them.
 pub(super) struct Pool {
-    resources: Arc<[Arc<str>]>,
+    key: PoolKey,
     nodes: Arc<[Node]>,
+    lines: Arc<Lines>,
+    operation_timeout: Duration,
     retry_delay: Duration,
     wake_on_release: bool,
     seed: u64,
@@ -31,19 +38,22 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    /// Starts a search among `resources`, which must not be empty.
+    /// Starts a search among the resources of `key`, which must not be empty.
     pub(super) fn new(
-        resources: Arc<[Arc<str>]>,
+        key: PoolKey,
         nodes: Arc<[Node]>,
+        lines: Arc<Lines>,
         config: &Config,
         seed: u64,
     ) -> Self {
         let retry_delay = retry_delay(config);
-        let search = SharedSearch::new(Search::new(resources.len(), seed, retry_delay));
+        let search = SharedSearch::new(Search::new(key.resources().len(), seed, retry_delay));
 
         Self {
-            resources,
+            key,
             nodes,
+            lines,
+            operation_timeout: config.operation_timeout(),
             retry_delay,
             wake_on_release: config.wake_on_release(),
             seed,
@@ -70,10 +80,10 @@ impl Pool {
         }
     }
 
-    /// Tells the search of each `retry_delay` that passes, and of free resources, until the pool is
-    /// closed.
+    /// Tells the search of each `retry_delay` that passes, of free resources, and of its place in
+    /// the line, until the pool is closed.
     async fn run(&self, runtime: &impl Runtime) {
-        let size = self.resources.len();
+        let size = self.key.resources().len();
         let watchable = if self.wake_on_release {
             size.min(MAX_WATCHED)
         } else {
@@ -91,11 +101,19 @@ impl Pool {
         let mut tick = pin!(next_tick());
         let mut scanned_at = runtime.now();
 
+        let keep_place = || self.keep_place(runtime).fuse();
+        let mut place = pin!(keep_place());
+
         poll_fn(|cx| {
             while tick.as_mut().poll(cx).is_ready() {
                 tick.set(next_tick());
                 self.on_tick(runtime, watches.len(), &mut scanned_at);
                 to_watch.append(&mut to_watch_after_tick);
+
+                // No node has kept the line. `Lines` limits how often a node is asked again.
+                if place.is_terminated() {
+                    place.set(keep_place());
+                }
             }
 
             match self.search.poll_phase(&mut leases, cx) {
@@ -112,6 +130,15 @@ impl Pool {
                 to_watch_after_tick.push(index);
             }
 
+            if watches.len() == size {
+                let _ = place.as_mut().poll(cx);
+            } else if self.search.read(Search::is_in_line) {
+                // A first in line that a release does not wake would hold up the others.
+                place.set(keep_place());
+                self.search
+                    .update(|search| search.on_line_event(LineEvent::PlaceEnded));
+            }
+
             while let Poll::Ready(Some(index)) = leases.poll_next_unpin(cx) {
                 // A lease of this pool has ended. If all keys are watched, the search waits until
                 // the nodes report that, so that other managers have the same chance.
@@ -124,10 +151,18 @@ impl Pool {
         .await;
     }
 
+    /// Waits in the pool's line. Resolves if the pool has none, or no node keeps it.
+    async fn keep_place(&self, runtime: &impl Runtime) {
+        if let Some(name) = self.key.line() {
+            let place = PoolPlace::new(&self.search, &self.lines, name, self.operation_timeout);
+            place.run(runtime).await;
+        }
+    }
+
     /// Lets the scan go on. If all resources are `watched`, it does so rarely, because it only
     /// makes up for reports that are lost.
     fn on_tick(&self, runtime: &impl Runtime, watched: usize, scanned_at: &mut Instant) {
-        let has_unwatched = watched < self.resources.len();
+        let has_unwatched = watched < self.key.resources().len();
         let interval = fallback_poll_interval(self.retry_delay);
         let scans = has_unwatched || runtime.now().saturating_since(*scanned_at) >= interval;
 
@@ -140,7 +175,7 @@ impl Pool {
     /// Reports a resource to the search while its key is free at a majority. Returns `index` when
     /// fewer than a majority of the nodes have a watch left.
     async fn watch(&self, runtime: &impl Runtime, index: usize) -> usize {
-        let key = &self.resources[index];
+        let key = &self.key.resources()[index];
         let quorum = quorum(self.nodes.len());
         let watches = self.nodes.iter().filter_map(|node| node.watch(key));
         let mut watches: Vec<_> = watches.map(PoolWatch::new).collect();
@@ -177,14 +212,14 @@ impl Pool {
     /// Reports a free resource, and again from time to time, because an attempt may fail without
     /// changing the key. Never resolves.
     async fn report(&self, runtime: &impl Runtime, index: usize) {
-        let backoff = self.search.read(Search::backoff);
-        if backoff > MOMENT {
-            timeout::sleep(runtime, random_pause(self.seed, runtime.now(), backoff)).await;
-        }
+        let delay = self.search.update(|search| search.on_free(index));
+        let backoff = random_pause(self.seed, runtime.now(), delay.backoff);
+        timeout::sleep(runtime, delay.fixed.saturating_add(backoff)).await;
+        self.search.update(|search| search.end_delay(index));
 
         loop {
-            self.search.update(|search| search.set_free(index, true));
             timeout::sleep(runtime, self.retry_delay).await;
+            self.search.update(|search| search.on_still_free(index));
         }
     }
 }
@@ -214,7 +249,3 @@ impl PoolWatch {
         Poll::Pending
     }
 }
-
-/// The most keys of a pool that are watched. A node has room for ten times as many, which other
-/// locks need too.
-const MAX_WATCHED: usize = 1_024;
