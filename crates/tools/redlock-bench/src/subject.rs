@@ -157,7 +157,7 @@ impl Baseline {
         Ok(Self { nodes, release })
     }
 
-    async fn acquire(&self, resource: &str) -> Result<Replies, Failure> {
+    pub(crate) async fn acquire(&self, resource: &str) -> Result<Replies, Failure> {
         let mut command = redis::cmd("SET");
         command
             .arg(resource)
@@ -168,7 +168,7 @@ impl Baseline {
         self.until_quorum(command, &Value::Okay).await
     }
 
-    async fn release(&self, resource: &str) -> Result<Replies, Failure> {
+    pub(crate) async fn release(&self, resource: &str) -> Result<Replies, Failure> {
         let mut command = redis::cmd("EVALSHA");
         command
             .arg(self.release.get_hash())

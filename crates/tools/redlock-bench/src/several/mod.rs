@@ -1,6 +1,9 @@
 //! Measures `Locks` beside one lock after the other, and many callers that wait in vain beside a lease that is renewed.
+//! [`busy_pool`] measures a semaphore under a backlog.
 
 #![expect(clippy::disallowed_methods, reason = "a bench measures real time")]
+
+mod busy_pool;
 
 use std::time::{Duration, Instant};
 
@@ -49,7 +52,7 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
             println!("{name:<40} | {row}");
         }
     }
-    Ok(())
+    busy_pool::run(options)
 }
 
 /// Lets clients with managers of their own hold two locks for 2 ms. With two servers, each has one of the locks.
