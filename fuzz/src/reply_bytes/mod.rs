@@ -36,8 +36,9 @@ use oracle::{ErrorClass, Shape};
 pub fn reply_bytes(data: &[u8]) {
     let parsed = parse_redis_value(data);
     chunks::check(data, &parsed);
-    if data.windows(WRAPPED.len()).any(|window| window == WRAPPED) {
-        // The driver reads the error inside the wrapping, which it has tests for.
+    let has = |text: &[u8]| data.windows(text.len()).any(|window| window == text);
+    if has(WRAPPED) || NO_LOGIN.into_iter().any(has) {
+        // The driver gives these errors another code, which it has tests for.
         return;
     }
     let (shape, is_reply) = (oracle::read(data), parsed.is_ok());
@@ -101,6 +102,12 @@ pub fn reply_bytes(data: &[u8]) {
 
 /// The beginning of an error from within a script, on servers before Redis 7.
 const WRAPPED: &[u8] = b"Error running script ";
+
+/// The beginnings of the errors that mean `NOAUTH`.
+const NO_LOGIN: [&[u8]; 2] = [
+    b"ERR Protocol error: unauthenticated",
+    b"ERR Authentication required.",
+];
 
 /// Returns whether the driver may have made this number of calls to a server that always replies the same.
 fn is_plausible(

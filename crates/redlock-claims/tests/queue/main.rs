@@ -19,6 +19,7 @@ mod inspect;
 mod items;
 mod limits;
 mod memory;
+mod no_password;
 mod readme;
 mod runtimes;
 mod stats;

@@ -139,16 +139,22 @@ async fn credentials_that_were_refused_or_missing_are_asked_for_again_soon() {
 /// The credentials have expired on an open connection.
 #[tokio::test(start_paused = true)]
 async fn server_that_wants_a_login_gets_new_credentials() {
-    let password = Arc::new(Mutex::new(Ok("first")));
-    let (server, node) = rig_with([], &password);
-    prove(&server, &node, 0).await;
-    *lock(&password) = Ok("second");
-    let sent = send(&node, &set(1, 1_000)).await;
-    server.reply(0, 1, Ok(error_reply("NOAUTH Authentication required.")));
-    assert!(matches!(sent.await.unwrap(), Ok(Reply::Error(_))));
-    settle().await;
-    assert_eq!(server.passwords(), ["first", "second"]);
-    prove(&server, &node, 1).await;
+    for refusal in [
+        "NOAUTH Authentication required.",
+        "ERR Protocol error: unauthenticated multibulk length",
+        "ERR Protocol error: unauthenticated bulk length",
+    ] {
+        let password = Arc::new(Mutex::new(Ok("first")));
+        let (server, node) = rig_with([], &password);
+        prove(&server, &node, 0).await;
+        *lock(&password) = Ok("second");
+        let sent = send(&node, &set(1, 1_000)).await;
+        server.reply(0, 1, Ok(error_reply(refusal)));
+        assert!(matches!(sent.await.unwrap(), Ok(Reply::Error(_))));
+        settle().await;
+        assert_eq!(server.passwords(), ["first", "second"], "{refusal}");
+        prove(&server, &node, 1).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
