@@ -132,3 +132,29 @@ fn claim_that_is_dropped_in_another_runtime_is_back_in_its_queue() {
         assert_eq!(queue.counts().await.unwrap().claimed, 0);
     });
 }
+
+#[test]
+fn third_runtime_does_not_wait_for_the_idle_runtime_of_a_dropped_claim() {
+    let node = shared_primaries(1).remove(0);
+    let config = Config::builder()
+        .ttl(10 * HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT);
+    let manager = redlock_tokio::Manager::single(node.url(), config.build().unwrap()).unwrap();
+    let [idle, short, third] = [(); 3].map(|()| {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.enable_all().build().unwrap()
+    });
+
+    let queue = redlock_claims::Claims::new(&manager, unique("idle")).unwrap();
+    idle.block_on(queue.add("a", "")).unwrap();
+    let first = idle.block_on(queue.try_claim()).unwrap().expect("the item");
+    short.block_on(async move { drop(first) });
+    drop(short);
+
+    third.block_on(async {
+        // This is shorter than the operation timeout, after which the wait would end.
+        let claimed = tokio::time::timeout(HANG_LIMIT / 2, queue.try_claim()).await;
+        let second = claimed.unwrap().unwrap().expect("the item");
+        second.complete().await.unwrap();
+    });
+}

@@ -198,3 +198,24 @@ fn lease_that_is_dropped_in_a_short_runtime_is_released_by_its_own() {
         runtime().block_on(async move { drop(lease) });
     }
 }
+
+#[test]
+fn third_runtime_does_not_wait_for_the_idle_runtime_of_a_dropped_lease() {
+    let servers = EtcdCluster::start(1);
+    let manager = manager(&servers, patient());
+    let lock = manager.lock("a");
+    let [idle, short, third] = [(); 3].map(|()| {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.enable_all().build().unwrap()
+    });
+
+    let lease = idle.block_on(lock.try_acquire()).unwrap();
+    short.block_on(async move { drop(lease) });
+    drop(short);
+
+    third.block_on(async {
+        // This is shorter than the operation timeout, after which the wait would end.
+        let acquired = tokio::time::timeout(HANG_LIMIT / 2, lock.try_acquire()).await;
+        acquired.unwrap().unwrap().release().await.unwrap();
+    });
+}

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::future::pending;
+use std::pin::pin;
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
@@ -187,6 +188,42 @@ fn manager_is_not_refused_by_a_lease_that_a_short_runtime_has_dropped() {
             }
             main.block_on(manager.close());
         }
+    });
+}
+
+#[test]
+fn third_runtime_does_not_wait_for_the_idle_runtime_of_a_dropped_lease() {
+    with_server(|server| {
+        for manager in [manager(server.url()), manager(client_node(server))] {
+            let (idle, lock) = (runtime(), manager.lock("a"));
+            let lease = idle.block_on(lock.try_acquire()).unwrap();
+            drop_in_short_runtime(lease);
+
+            runtime().block_on(async {
+                // This is shorter than the operation timeout, after which the wait would end.
+                let acquired = tokio::time::timeout(HANG_LIMIT / 2, lock.try_acquire()).await;
+                acquired.unwrap().unwrap().release().await.unwrap();
+            });
+        }
+    });
+}
+
+#[test]
+fn lease_is_released_by_its_own_runtime_if_a_third_one_stops_too() {
+    with_server(|server| {
+        let manager = manager(server.url());
+        let (own, lock) = (runtime(), manager.lock("a"));
+        drop_in_short_runtime(own.block_on(lock.try_acquire()).unwrap());
+
+        runtime().block_on(async {
+            let acquire = pin!(lock.try_acquire());
+            assert!(futures_util::poll!(acquire).is_pending());
+        });
+
+        wait_until("no key is left", HANG_LIMIT, || {
+            own.block_on(tokio::task::yield_now());
+            server.keys().is_empty()
+        });
     });
 }
 
