@@ -12,8 +12,8 @@ use std::process::Command;
 use std::sync::Once;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
+    BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType,
+    ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
 use redis::cmd;
 
@@ -37,16 +37,13 @@ pub struct Identity {
 impl Authority {
     /// Creates an authority.
     pub fn new() -> Self {
-        let mut params = CertificateParams::new([]).unwrap();
-        params
-            .distinguished_name
-            .push(DnType::CommonName, unique("authority"));
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![
-            KeyUsagePurpose::KeyCertSign,
-            KeyUsagePurpose::DigitalSignature,
-        ];
-        Self(CertifiedIssuer::self_signed(params, new_key()).unwrap())
+        Self(CertifiedIssuer::self_signed(authority_params(), new_key()).unwrap())
+    }
+
+    /// Creates an authority whose certificate is from this one.
+    #[must_use]
+    pub fn intermediate(&self) -> Self {
+        Self(CertifiedIssuer::signed_by(authority_params(), new_key(), &self.0).unwrap())
     }
 
     /// Its certificate, in PEM.
@@ -62,6 +59,14 @@ impl Authority {
     /// The same with a certificate that has expired.
     pub fn expired_identity(&self, name: &str) -> Identity {
         self.sign(name, |params| params.not_after = date_time_ymd(2001, 1, 1))
+    }
+
+    /// The same with a certificate that has one extension twice. OpenSSL parses it, and rustls
+    /// does not.
+    pub fn identity_with_repeated_extension(&self, name: &str) -> Identity {
+        let (basic_constraints, empty_sequence) = ([2, 5, 29, 19], vec![0x30, 0]);
+        let extension = CustomExtension::from_oid_content(&basic_constraints, empty_sequence);
+        self.sign(name, |params| params.custom_extensions = vec![extension; 2])
     }
 
     fn sign(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Identity {
@@ -85,6 +90,19 @@ impl Default for Authority {
     fn default() -> Self {
         Self::new()
     }
+}
+
+fn authority_params() -> CertificateParams {
+    let mut params = CertificateParams::new([]).unwrap();
+    params
+        .distinguished_name
+        .push(DnType::CommonName, unique("authority"));
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![
+        KeyUsagePurpose::KeyCertSign,
+        KeyUsagePurpose::DigitalSignature,
+    ];
+    params
 }
 
 /// Generates a key on P-256. With rcgen's default, P-384, handshakes take most of the processor

@@ -35,6 +35,15 @@ pub(super) struct IdentityFiles {
     pub(super) key: OptionFile,
 }
 
+/// Why rustls cannot use a certificate.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Defect {
+    /// It is not base64, or a part of it is missing.
+    Damaged,
+    /// It is complete, and a server with another TLS library may accept it.
+    Unparsable,
+}
+
 impl OptionFile {
     pub(super) fn read(option: &'static str, path: &Path) -> Result<Self, Failure> {
         let pem =
@@ -56,12 +65,15 @@ impl OptionFile {
     /// Checks the certificates of the CA, and returns them in PEM format.
     pub(super) fn authority(&self) -> Result<Vec<u8>, Failure> {
         let Some(in_text) = certificates_in(self.pem.text()) else {
+            if let Some(problem) = self.first_defect() {
+                return Err(self.unusable(&problem));
+            }
             return self.certificate_blocks();
         };
 
         // The text is usable, but rustls skips the certificates that are joined without a newline.
         let mut pem = self.pem.text().to_vec();
-        for block in self.blocks().filter(|block| block.is_certificate()) {
+        for block in self.certificates() {
             let is_skipped = decode(block).is_some_and(|found| !in_text.contains(&found));
             if is_skipped {
                 pem.extend(block.to_bytes());
@@ -98,14 +110,25 @@ impl OptionFile {
         Ok(current)
     }
 
-    /// Returns the blocks that are certificates. Fails if there is none, or if one is damaged.
-    fn certificate_blocks(&self) -> Result<Vec<u8>, Failure> {
-        if let Some(problem) = self.damaged_certificate() {
-            return Err(self.unusable(&problem));
-        }
+    /// Checks the certificate of the client and its chain, and returns them in PEM format.
+    fn chain(&self) -> Result<Vec<u8>, Failure> {
+        for (index, block) in self.certificates().enumerate() {
+            let Some(defect) = Defect::of(block) else {
+                continue;
+            };
 
-        let certificates = self.blocks().filter(|block| block.is_certificate());
-        let pem: Vec<_> = certificates.flat_map(Block::to_bytes).collect();
+            // rustls parses the first certificate. Only the server parses the others.
+            let is_left_to_server = index > 0 && defect == Defect::Unparsable;
+            if !is_left_to_server {
+                return Err(self.unusable(&defect.describe(block)));
+            }
+        }
+        self.certificate_blocks()
+    }
+
+    /// Returns the blocks that are certificates. Fails if there is none.
+    fn certificate_blocks(&self) -> Result<Vec<u8>, Failure> {
+        let pem: Vec<_> = self.certificates().flat_map(Block::to_bytes).collect();
         if pem.is_empty() {
             return Err(
                 self.lacks("a certificate in PEM format (-----BEGIN CERTIFICATE-----), as UTF-8")
@@ -114,11 +137,10 @@ impl OptionFile {
         Ok(pem)
     }
 
-    /// Describes the first certificate that cannot be decoded.
-    fn damaged_certificate(&self) -> Option<String> {
-        let mut certificates = self.blocks().filter(|block| block.is_certificate());
-        let line = certificates.find(|block| decode(block).is_none())?.line();
-        Some(format!("the certificate in line {line} is damaged"))
+    /// Describes the first certificate that rustls cannot use.
+    fn first_defect(&self) -> Option<String> {
+        self.certificates()
+            .find_map(|block| Some(Defect::of(block)?.describe(block)))
     }
 
     /// Describes the markers that belong to no whole block.
@@ -150,6 +172,10 @@ impl OptionFile {
 
     fn blocks(&self) -> impl Iterator<Item = &Block> {
         self.pem.blocks().iter()
+    }
+
+    fn certificates(&self) -> impl Iterator<Item = &Block> {
+        self.blocks().filter(|block| block.is_certificate())
     }
 
     fn first_key(&self) -> Option<&Block> {
@@ -187,7 +213,7 @@ impl IdentityFiles {
 
     fn identity_in_blocks(&self) -> Result<redis::ClientTlsConfig, Failure> {
         self.checked(redis::ClientTlsConfig {
-            client_cert: self.certificate.certificate_blocks()?,
+            client_cert: self.certificate.chain()?,
             client_key: self
                 .key
                 .first_key()
@@ -227,6 +253,27 @@ impl IdentityFiles {
     }
 }
 
+impl Defect {
+    fn of(block: &Block) -> Option<Self> {
+        if decode(block).is_some() {
+            return None;
+        }
+
+        match CertificateDer::from_pem_slice(&block.to_bytes()) {
+            Ok(der) if has_declared_length(&der) => Some(Self::Unparsable),
+            _ => Some(Self::Damaged),
+        }
+    }
+
+    fn describe(self, block: &Block) -> String {
+        let line = block.line();
+        match self {
+            Self::Damaged => format!("the certificate in line {line} is damaged"),
+            Self::Unparsable => format!("rustls cannot parse the certificate in line {line}"),
+        }
+    }
+}
+
 /// Describes all that TLS does not use, such as a CRL or a second key. A block that is used from
 /// one file may be in the others too, so one file can serve all three options.
 pub(super) fn notes(
@@ -239,15 +286,14 @@ pub(super) fn notes(
 
     let mut used = BTreeSet::new();
     for file in with_certificates.clone() {
-        let certificates = file.blocks().filter(|block| block.is_certificate());
-        used.extend(certificates.map(Block::to_bytes));
+        used.extend(file.certificates().map(Block::to_bytes));
     }
     used.extend(key.and_then(OptionFile::first_key).map(Block::to_bytes));
 
     let mut notes = Vec::new();
     for file in with_certificates.chain(key) {
         let mut problems = file.incomplete_blocks();
-        problems.extend(file.damaged_certificate());
+        problems.extend(file.first_defect());
         problems.extend(file.unused_blocks(&used));
 
         let name_file = |problem: &String| describe(file.option, &file.path, problem);
@@ -277,8 +323,8 @@ fn has_no_end(line: usize) -> String {
     format!("the block that begins in line {line} has no end")
 }
 
-/// Returns the certificates that rustls finds in a text. Returns `None` if it finds none, or if one
-/// is damaged.
+/// Returns the certificates that rustls finds in a text. Returns `None` if it finds none, or cannot
+/// parse one.
 fn certificates_in(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let certificates = found.ok()?;
@@ -287,7 +333,19 @@ fn certificates_in(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     (whole > 0 && damaged == 0).then_some(certificates)
 }
 
-/// Returns the certificate of a block, unless it is damaged.
+/// Returns the certificate of a block, if rustls can parse it.
 fn decode(block: &Block) -> Option<CertificateDer<'static>> {
     certificates_in(&block.to_bytes())?.pop()
+}
+
+/// Returns whether a certificate is as long as its first bytes say.
+fn has_declared_length(der: &[u8]) -> bool {
+    // In DER, 0x30 begins a sequence, and 0x80 + N says that its length has N bytes.
+    match der {
+        [0x30, 0x81, length, content @ ..] => content.len() == usize::from(*length),
+        [0x30, 0x82, high, low, content @ ..] => {
+            content.len() == usize::from(u16::from_be_bytes([*high, *low]))
+        }
+        _ => false,
+    }
 }

@@ -19,6 +19,7 @@ const OPTIONS: [&str; 3] = ["--tls-ca", "--tls-cert", "--tls-key"];
 struct Site {
     server: TlsServer,
     files: Files,
+    authority: Authority,
     ca: String,
     own: Identity,
     /// A CA that the server does not know, and an identity from it.
@@ -37,6 +38,7 @@ impl Site {
                 own: authority.identity("locker"),
                 other_ca: other.certificate(),
                 other: other.identity("other"),
+                authority,
             }
         })
     }
@@ -282,6 +284,39 @@ fn damaged_certificate_is_refused_with_its_line() {
     let [not_base64, _] = damaged(&site.own.certificate);
     site.call(site.with(1, &not_base64), RUN)
         .assert(64, "the certificate in line 1 is damaged");
+}
+
+#[test]
+fn chain_with_a_certificate_that_only_the_server_parses_is_used() {
+    let Some(site) = Site::start() else { return };
+    let intermediate = site.authority.intermediate();
+    let own = intermediate.identity("locker");
+    let unusual = site.authority.identity_with_repeated_extension("other");
+    let rest = intermediate.certificate() + &unusual.certificate;
+
+    for leaf in [own.certificate.trim_end(), &own.certificate] {
+        let chain = [leaf, &rest].concat();
+        let contents = [&*site.ca, &chain, &own.key];
+        assert_silent(&site.call(contents, RUN), &chain);
+
+        let verbose = site.call(contents, "run --verbose --resource r -- true");
+        verbose.assert(0, "rustls cannot parse the certificate in line");
+        assert!(!verbose.stderr.contains("damaged"), "{verbose:?}");
+    }
+}
+
+#[test]
+fn certificate_that_rustls_needs_and_cannot_parse_is_not_called_damaged() {
+    let Some(site) = Site::start() else { return };
+    let unusual = site.authority.identity_with_repeated_extension("locker");
+
+    for contents in [
+        site.with(0, &unusual.certificate),
+        [&site.ca, &unusual.certificate, &unusual.key],
+    ] {
+        site.call(contents, RUN)
+            .assert(64, "rustls cannot parse the certificate in line 1");
+    }
 }
 
 #[test]
