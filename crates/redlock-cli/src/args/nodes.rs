@@ -62,6 +62,14 @@ pub(super) fn timeout_beside_wait(timeout: Arg) -> Arg {
     timeout
         .help(summary)
         .long_help(format!("{summary}\n\n{details}"))
+        .value_parser(timeout_pointing_to_wait)
+}
+
+/// Parses a [`timeout`]. Its error names `--wait`, because `flock` takes seconds without a unit.
+fn timeout_pointing_to_wait(text: &str) -> Result<Duration, String> {
+    timeout(text).map_err(|reason| {
+        format!("{reason}. --timeout limits one reply of a node; to wait for the lock, use --wait")
+    })
 }
 
 /// Describes `--timeout` for a subcommand with another default than that of queries.

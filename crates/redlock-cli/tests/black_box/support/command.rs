@@ -6,7 +6,7 @@ use super::running::Finished;
 
 /// An option for `env` that restores the default action of signals. The tests may be started with signals ignored, such
 /// as in the background of a script, and processes inherit that. Only GNU `env` has it.
-pub(super) const DEFAULT_SIGNALS: &str = if cfg!(target_os = "linux") {
+pub(crate) const DEFAULT_SIGNALS: &str = if cfg!(target_os = "linux") {
     "--default-signal"
 } else {
     "--"
@@ -22,6 +22,8 @@ pub(crate) fn redlock() -> Command {
         "REDLOCK_FENCING_TOKEN",
         "REDLOCK_LABEL",
         "REDLOCK_TICKET",
+        "REDLOCK_TOKEN",
+        "REDLOCK_TOKENS",
         "NO_COLOR",
     ] {
         command.env_remove(name);

@@ -10,7 +10,9 @@ mod pty;
 mod running;
 mod servers;
 
-pub(crate) use command::{call, node_options, redlock, run, run_script, subcommand, unhurried};
+pub(crate) use command::{
+    DEFAULT_SIGNALS, call, node_options, redlock, run, run_script, subcommand, unhurried,
+};
 pub(crate) use files::Files;
 #[cfg(target_os = "linux")]
 pub(crate) use machine::{await_helper, can_run, children, only_child};
