@@ -16,6 +16,7 @@
 //! | `nodes/` | URLs, the password and certificates, and advice for a node that fails |
 //! | `store/` | reads and writes keys at the nodes, without a lease |
 //! | `output/` | formats text, and writes it to the standard streams |
+//! | `parent_leases.rs` | the tokens by which a call finds out that it runs under `redlock run` |
 //! | `exit.rs` | exit codes, and the library's errors in terms of the options |
 //!
 //! `docs/internals/processes.md` has the rules that the three folders in `run/` follow.
@@ -30,6 +31,7 @@ mod fence;
 mod manual;
 mod nodes;
 mod output;
+mod parent_leases;
 mod queue;
 mod release;
 mod run;

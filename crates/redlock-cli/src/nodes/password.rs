@@ -13,9 +13,14 @@ use redlock_tokio::{BasicAuth, StreamingCredentialsProvider, credentials_fn};
 use super::file::{self, SizeLimit};
 use crate::args::{NodeArgs, pasted};
 use crate::exit::Failure;
+use crate::parent_leases;
 
 /// The environment variable with the password.
 pub(super) const PASSWORD: &str = "REDLOCK_PASSWORD";
+
+/// The advice for a missing password under `redlock run`, where the variable may have been set.
+pub(super) const NOT_PASSED_ON: &str = "the outer redlock run does not pass on REDLOCK_PASSWORD: \
+    put the password into a file for --password-file";
 
 const MAX_FILE_SIZE: SizeLimit = SizeLimit {
     bytes: 64 * 1_024,
@@ -119,9 +124,12 @@ impl Password {
 /// Creates the error for a user without a password. It does not name the user: `redis-cli` takes a
 /// password there.
 pub(super) fn missing() -> Failure {
+    let problem = "the URL has a user before its @, but no password is given";
+    if parent_leases::is_nested() {
+        return Failure::usage(format!("{problem}; {NOT_PASSED_ON}"));
+    }
     Failure::usage(format!(
-        "the URL has a user before its @, but no password is given: put it into {PASSWORD}, or \
-         into a file for --password-file"
+        "{problem}: put it into {PASSWORD}, or into a file for --password-file"
     ))
 }
 

@@ -8,6 +8,7 @@ use redlock_tokio::Address;
 use super::password::PASSWORD;
 use crate::args::{NodeArgs, pasted};
 use crate::exit::Failure;
+use crate::parent_leases;
 
 /// The environment variable that lists the nodes.
 pub(super) const NODES: &str = "REDLOCK_NODES";
@@ -83,6 +84,13 @@ fn urls(
     if options.is_empty() {
         match variable {
             Ok(list) => all = split(NODES, &list)?,
+            Err(env::VarError::NotPresent) if parent_leases::is_nested() => {
+                return Err(format!(
+                    "no Redis node is given: write --node redis://HOST:PORT, once for each node. \
+                     The outer redlock run does not pass on {NODES} if it has a password: put \
+                     that into a file for --password-file"
+                ));
+            }
             Err(env::VarError::NotPresent) => {}
             Err(env::VarError::NotUnicode(_)) => return Err(format!("{NODES} is not UTF-8")),
         }

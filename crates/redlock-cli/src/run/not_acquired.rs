@@ -6,11 +6,10 @@ use std::time::Duration;
 use redlock_core::{Party, server_at};
 use redlock_tokio::{Cause, CauseKind, NotAcquired, NotAcquiredReason, Outcome};
 
-use super::parent_leases;
 use crate::nodes::Advice;
 use crate::output::holder;
 use crate::store::{Expiry, Status, Value, Verdict, reason};
-use crate::ticket;
+use crate::{parent_leases, ticket};
 
 /// Explains why the resource may never become free, if that is so. `None` otherwise.
 ///

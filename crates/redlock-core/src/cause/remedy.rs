@@ -114,7 +114,7 @@ impl Cause {
                 "check the resolver and its search domains; a host name that ends with a dot skips them"
             }
             (_, Some(ConnectStep::Tls)) => {
-                "check that the server is not overloaded, and that this port speaks TLS, which `redlock check` finds out"
+                "check that the server is not overloaded, and that this port speaks TLS"
             }
             _ => return None,
         };

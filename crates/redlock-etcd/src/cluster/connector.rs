@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use redlock_driver::{
-    CONNECT_TIMEOUT, Cause, Connect as _, ConnectStep, DIAL_TIMEOUT, Problem, Resolved, Resolver,
-    happy_eyeballs,
+    CONNECT_TIMEOUT, Cause, CauseKind, Connect as _, ConnectStep, DIAL_TIMEOUT, Problem, Resolved,
+    Resolver, happy_eyeballs,
 };
 use redlock_tokio::Tokio;
 use tokio::net::TcpStream;
@@ -84,13 +84,33 @@ impl Connector {
         let open = Connection::open(&self.runtime, self.name(), endpoint, stream, dns_failure);
         let connection = tokio::select! {
             biased;
-            opened = open => opened?,
+            opened = open => opened.map_err(|cause| self.explain_close(cause))?,
             connection = redial, if may_redial => connection,
             () = sleep_while_running(limit) => return Err(Problem::NoReply.cause()),
         };
 
         self.progress().has_connected = true;
         Ok(connection)
+    }
+
+    /// Adds the step and the likely reasons, if a member with TLS has closed the connection before
+    /// its first reply.
+    ///
+    /// In TLS 1.3 the member refuses a client after the handshake has ended for that client. If a
+    /// write fails first, the alert with the reason is never read.
+    fn explain_close(&self, cause: Cause) -> Cause {
+        let has_tls = self.endpoint.uri().scheme_str() == Some("https");
+        let is_closed = cause.kind() == CauseKind::Disconnected
+            && matches!(cause.problem(), Problem::Reset | Problem::Other);
+        // A member that has accepted this client before is more likely to be restarting.
+        let was_accepted = self.progress().has_connected;
+        if !has_tls || !is_closed || was_accepted {
+            return cause;
+        }
+
+        cause.with_step(Some(ConnectStep::Tls)).and(
+            " (the member may require a valid client certificate, or a proxy may have no backend)",
+        )
     }
 
     /// Tries one connection after the other, beside a handshake that gets no reply.

@@ -235,6 +235,50 @@ fn etcd_with_client_certificates() {
     Finished::of(&mut redlock(&url, "", &["list"])).assert(64, "needs --tls-ca");
 }
 
+/// The client gets either the alert of etcd or a broken connection, so each case is repeated.
+#[test]
+#[cfg(feature = "etcd")]
+#[ignore = "slow"]
+fn etcd_that_refuses_the_client_is_explained_each_time() {
+    let authority = Authority::new();
+    let (own, redlock) = (authority.identity("127.0.0.1"), client(&authority));
+    let servers = redlock_tests::harness::EtcdCluster::builder();
+    let servers = servers
+        .tls(&authority.certificate(), &own.certificate, &own.key)
+        .start(1);
+    let url = servers.urls()[0].replace("https", "etcds");
+
+    let (files, expired) = (Files::new(), authority.expired_identity("locker"));
+    fs::write(files.path("both"), expired.certificate + &expired.key).unwrap();
+    let with_expired = format!(
+        "--tls-ca ca --tls-cert {0} --tls-key {0}",
+        files.text("both")
+    );
+
+    for options in ["--tls-ca ca", &with_expired] {
+        for (line, code) in [
+            ("run --timeout 1s --resource r -- true", 69),
+            ("status --timeout 1s --resource r", 69),
+            ("check --timeout 1s", 2),
+        ] {
+            let words: Vec<_> = line.split(' ').collect();
+            let all = [(); 8].map(|()| Running::start(&mut redlock(&url, options, &words)));
+
+            for mut running in all {
+                let finished = running.finish();
+                let output = format!("{}{}", finished.stdout, finished.stderr);
+                let is_explained = output.contains("give --tls-cert and --tls-key");
+                // On a busy machine, the handshake may take longer than the timeout.
+                let is_late = output.contains("no answer") || output.contains("still connecting");
+                assert!(
+                    finished.code == code && (is_explained || is_late),
+                    "{finished:?}"
+                );
+            }
+        }
+    }
+}
+
 #[test]
 #[cfg(feature = "etcd")]
 #[ignore = "slow"]

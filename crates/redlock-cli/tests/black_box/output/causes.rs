@@ -1,14 +1,14 @@
 //! Tests that a message names the server and the step that have failed, and gives no advice for another cause.
 
-use std::fs;
 use std::net::TcpListener;
+use std::{fs, slice, thread};
 
 use redis::cmd;
 use redlock_tests::harness::{
     Cluster, HANG_LIMIT, Relay, SentinelDeployment, Server, may_own_servers, wait_until,
 };
 
-use crate::support::{Files, Finished, Running, run_script, subcommand};
+use crate::support::{Files, Finished, Running, call, run_script, subcommand};
 
 /// Each subcommand that asks a node about the resource `a`, and its exit code if that fails.
 const ALL: [(&[&str], i32); 7] = [
@@ -163,6 +163,111 @@ fn silence_gets_no_advice() {
             output.contains(&address) && !output.contains("check that"),
             "{output}"
         );
+    }
+}
+
+#[test]
+fn missing_password_is_named_by_each_subcommand() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().password("sesame").start();
+    let url = format!("redis://{}", server.address());
+    let mut all = outputs(&url, "60s", "");
+    all.extend(outputs(&format!("{url}/2"), "60s", ""));
+
+    // Before a login, Redis refuses over 10 arguments, or one over 16 KiB, as a protocol error.
+    let long_id = format!("queue --name q --remove {}", "x".repeat(17_000));
+    let many_resources: String = (0..8).map(|n| format!("--resource {n} ")).collect();
+    for line in [
+        "queue",
+        "queue --name q",
+        "queue --name q --failed",
+        "queue --name q --claimed",
+        "queue --name q --revive a",
+        "queue --name q --revive-all",
+        "queue --name q --remove a",
+        "queue --name q --clear --yes",
+        "queue --name q --clear --failed --yes",
+        "fence --key f",
+        "bench",
+        &long_id,
+        &format!("status {}", many_resources.trim_end()),
+        &format!("run {many_resources}--fence f -- true"),
+    ] {
+        let words: Vec<_> = line.split(' ').collect();
+        let finished = call(slice::from_ref(&url), &words);
+        assert_eq!(finished.code, 69, "{finished:?}");
+        all.push(format!(
+            "{line:.60}: {}{}",
+            finished.stdout, finished.stderr
+        ));
+    }
+
+    all.retain(|output| !output.contains("NOAUTH") || !output.contains("--password-file"));
+    assert_eq!(all, [""; 0]);
+}
+
+#[test]
+fn nested_call_says_that_the_password_is_not_passed_on() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().password("sesame").start();
+    let plain = format!("redis://{}", server.address());
+    let with_user = format!("redis://default:sesame@{}", server.address());
+    let nested = |nodes: &str, inner: &str| {
+        let mut outer = subcommand(&[], &["run", "--resource", "outer", "--"]);
+        outer.arg(env!("CARGO_BIN_EXE_redlock"));
+        outer.args(inner.split(' '));
+        outer.env("REDLOCK_NODES", nodes);
+        Finished::of(outer.env("REDLOCK_PASSWORD", "sesame"))
+    };
+
+    let run = "run --timeout 60s --resource inner -- true";
+    let as_user = format!("list --node redis://locker@{}", server.address());
+    for (nodes, inner, code, variable) in [
+        (&plain, run, 69, "REDLOCK_PASSWORD"),
+        (&plain, "list --timeout 60s", 69, "REDLOCK_PASSWORD"),
+        (&plain, "check --timeout 60s", 2, "REDLOCK_PASSWORD"),
+        (&plain, &as_user, 64, "REDLOCK_PASSWORD"),
+        (&with_user, run, 64, "REDLOCK_NODES"),
+    ] {
+        let finished = nested(nodes, inner);
+        finished.assert(code, &format!("does not pass on {variable}"));
+        finished.assert(code, "--password-file");
+    }
+
+    let files = Files::new();
+    fs::write(files.path("password"), "sesame").unwrap();
+    let options = format!("--node {plain} --password-file {}", files.text("password"));
+    let cured = run.replace("--resource", &format!("{options} --resource"));
+    nested(&with_user, &cured).succeeded();
+}
+
+#[test]
+fn check_does_not_advise_check() {
+    // Closing a connection that has unread data resets it.
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    thread::spawn(move || {
+        for stream in listener.incoming() {
+            let _ = stream.unwrap().peek(&mut [0]);
+        }
+    });
+    let resetting = [format!("redis://{address}")];
+    call(&resetting, &["list"]).assert(69, "`redlock check` looks for the cause");
+
+    let mut reports = vec![call(&resetting, &["check"])];
+    if cfg!(feature = "tls") {
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("rediss://{}", silent.local_addr().unwrap());
+        reports.push(call(&[url], &["check", "--timeout", "1s"]));
+    }
+
+    for report in reports {
+        report.assert(2, "127.0.0.1");
+        assert!(!report.stdout.contains("redlock check"), "{report:?}");
     }
 }
 

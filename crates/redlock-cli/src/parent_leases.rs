@@ -8,7 +8,7 @@ use std::env;
 use std::process::Command;
 
 /// Returns the tokens of all leases under which this program runs.
-pub(super) fn tokens() -> Vec<String> {
+pub(crate) fn tokens() -> Vec<String> {
     let variable = |name| env::var(name).unwrap_or_default();
     format!("{} {}", variable(TOKEN), variable(ALL_TOKENS))
         .split_whitespace()
@@ -16,8 +16,13 @@ pub(super) fn tokens() -> Vec<String> {
         .collect()
 }
 
+/// Returns whether the command of a `redlock run` has started this program.
+pub(crate) fn is_nested() -> bool {
+    !tokens().is_empty()
+}
+
 /// Sets the environment of the command: the token of its lease, and those of the leases above it.
-pub(super) fn set_environment(token: &str, command: &mut Command) {
+pub(crate) fn set_environment(token: &str, command: &mut Command) {
     let mut all = tokens();
     all.push(token.to_owned());
     command.env(TOKEN, token).env(ALL_TOKENS, all.join(" "));
