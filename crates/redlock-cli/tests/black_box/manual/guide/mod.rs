@@ -107,6 +107,16 @@ impl Site {
         );
     }
 
+    /// Installs a step that runs until it gets SIGINT or SIGTERM, and then exits with 0.
+    fn install_step_that_hides_a_stop(&self, name: &str) {
+        self.install(
+            name,
+            &format!(
+                "#!/bin/sh\ntrap 'exit 0' INT TERM\necho {name} >>steps\nwhile :; do sleep 0.02; done"
+            ),
+        );
+    }
+
     /// Returns the steps that have begun, between spaces.
     fn steps(&self) -> String {
         self.files.read("steps").trim().replace('\n', " ")

@@ -96,6 +96,54 @@ fn cancelled_job_stops_its_steps_and_frees_the_lock() {
 }
 
 #[test]
+fn cancelled_job_fails_and_runs_no_further_step_although_its_step_exits_with_0() {
+    let Some(site) = site() else { return };
+    for (step, steps) in [("upload", "upload"), ("switch", "upload switch")] {
+        site.install_step_that_hides_a_stop(step);
+        for (signal, code) in [(Signal::INT, 130), (Signal::TERM, 143)] {
+            site.write("steps", "");
+            let mut job = site.spawn(scripts()[0]);
+            wait_until("the step runs", HANG_LIMIT, || site.steps() == steps);
+
+            job.signal(signal);
+
+            assert_eq!((job.finish().code, site.steps().as_str()), (code, steps));
+            assert_eq!(site.server.get("lock:deploy"), None);
+        }
+        site.install_step(step);
+    }
+}
+
+#[test]
+fn job_that_is_cancelled_during_its_first_line_does_not_deploy() {
+    let Some(site) = site() else { return };
+    site.install_step("redlock");
+    site.write("redlock.waits", "");
+    let mut job = site.spawn(scripts()[0]);
+    site.files.await_line("steps");
+
+    job.signal(Signal::INT);
+    site.remove("redlock.waits");
+
+    assert_eq!((job.finish().code, site.steps().as_str()), (130, "redlock"));
+}
+
+#[test]
+fn cancelled_job_with_a_ticket_does_not_switch() {
+    let Some(site) = site() else { return };
+    let [_, acquire, deploy, _] = scripts();
+    site.run(acquire).succeeded();
+    site.write("upload.waits", "");
+    let mut job = site.spawn(deploy);
+    site.files.await_line("steps");
+
+    job.signal(Signal::INT);
+    site.remove("upload.waits");
+
+    assert_eq!((job.finish().code, site.steps().as_str()), (130, "upload"));
+}
+
+#[test]
 fn failed_second_run_keeps_the_ticket() {
     let Some(site) = site() else { return };
     let [_, acquire, _, release] = scripts();

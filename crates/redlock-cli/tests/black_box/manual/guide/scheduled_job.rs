@@ -149,6 +149,42 @@ fn site_with_backup() -> Option<(Site, String)> {
 }
 
 #[test]
+fn interrupted_report_is_not_reported_as_a_success() {
+    let Some((site, requests)) = site() else {
+        return;
+    };
+    site.install_step_that_hides_a_stop("report");
+    let line = crontab(AT_ONCE).replacen('\n', "\nexec ", 1);
+    let mut job = Running::start(&mut site.bare_shell(&line));
+    site.files.await_line("steps");
+
+    job.signal(Signal::INT);
+
+    assert_eq!(job.finish().code, 130);
+    assert!(requests.try_recv().is_err());
+}
+
+#[test]
+fn interrupted_dump_leaves_the_last_backup() {
+    let Some((site, _line)) = site_with_backup() else {
+        return;
+    };
+    site.write("pause.waits", "");
+    let mut job = site.spawn("exec backup");
+    site.files.await_line("steps");
+
+    // Only the shell gets the signal, so the dump and gzip exit with 0.
+    job.signal(Signal::INT);
+    site.remove("pause.waits");
+
+    assert_eq!(job.finish().code, 130);
+    assert_eq!(
+        site.run("ls backup.*; gzip -dc backup.gz").succeeded(),
+        "backup.gz\nold\n"
+    );
+}
+
+#[test]
 fn failed_dump_leaves_the_last_backup() {
     let Some((site, line)) = site_with_backup() else {
         return;
