@@ -144,7 +144,7 @@ fn work(stats: &Stats) -> String {
     let mut text = header(
         "running",
         "gauge",
-        "Leases, acquires and clean-ups in progress.",
+        "Leases and clean-ups in progress. The callers that wait for one lock count as one.",
     );
     text += &format!("redlock_running {}\n", stats.running);
     for (name, value, help) in counters {

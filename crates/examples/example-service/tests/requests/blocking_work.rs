@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::process::Command;
 use std::thread;
 
-use redlock_tests::harness::{HANG_LIMIT, own_servers, wait_until};
+use redlock_tests::harness::own_servers;
 use rustix::process::Signal;
 
 use crate::log::Log;
@@ -26,10 +26,7 @@ fn thread_keeps_its_order_through_a_hang_up_and_a_rolling_deploy() {
         assert_eq!(old.request(PRINT).status, 409);
 
         let new = Service::start(&nodes[0].url(), &log);
-        old.signal(signal);
-        wait_until("no new requests", HANG_LIMIT, || {
-            TcpStream::connect(&old.address).is_err()
-        });
+        old.begin_stop(signal);
         assert_eq!(new.request(PRINT).status, 409);
         assert_eq!(new.ship(7).status, 409);
 

@@ -81,6 +81,15 @@ pub(crate) fn query(sql: &str) -> Vec<String> {
     query_at(&url(), sql)
 }
 
+/// Returns how many payments are committed.
+pub(crate) fn payments() -> usize {
+    query("SELECT order_id FROM payments").len()
+}
+
+/// The trigger of a [`Blocker`] that holds up the `COMMIT` of a payment.
+pub(crate) const SLOW_COMMIT: &str =
+    "CONSTRAINT TRIGGER slow AFTER INSERT ON payments INITIALLY DEFERRED";
+
 /// Makes statements or commits slow: they wait in a trigger until this is dropped.
 pub(crate) struct Blocker {
     /// Holds the advisory lock for which the trigger waits. PostgreSQL frees it with the connection.

@@ -1,6 +1,5 @@
 //! What the chapter of the guide prints and says, with a real PostgreSQL.
 
-use std::net::TcpStream;
 use std::process::Command;
 use std::thread;
 
@@ -23,9 +22,12 @@ fn printed_code_is_that_of_the_service() {
     let sources = [
         include_str!("../../minimal.rs"),
         include_str!("../../schema.sql"),
+        include_str!("../../src/body.rs"),
+        include_str!("../../src/checkout.rs"),
         include_str!("../../src/health.rs"),
         include_str!("../../src/main.rs"),
         include_str!("../../src/orders.rs"),
+        include_str!("../../src/payments.rs"),
     ];
     let unindented = |code: &str| {
         code.lines()
@@ -44,6 +46,15 @@ fn printed_code_is_that_of_the_service() {
             .count()
             > 0
     );
+}
+
+#[test]
+fn service_listens_for_signals_as_the_linked_listing_does() {
+    let leader = include_str!("../../../../../docs/recipes/leader.md");
+    let mut listings = code_blocks(leader);
+    let body = listings.find_map(|(_, code)| Some(code.split_once("fn stop_on_signal")?.1));
+
+    assert!(include_str!("../../src/main.rs").contains(body.unwrap()));
 }
 
 #[test]
@@ -112,10 +123,7 @@ fn slow_statement_keeps_its_order_through_a_hang_up_and_a_stop() {
     hang_up(client);
     assert_eq!(second.ship(7).status, 409);
 
-    first.signal(Signal::TERM);
-    wait_until("no new requests", HANG_LIMIT, || {
-        TcpStream::connect(&first.address).is_err()
-    });
+    first.begin_stop(Signal::TERM);
     assert_eq!(second.ship(7).status, 409);
 
     drop(slow);

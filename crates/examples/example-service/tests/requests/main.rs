@@ -15,10 +15,10 @@ mod log;
 mod outages;
 mod outliving;
 mod own_error;
+mod payments;
 mod prometheus;
 mod service;
 
-use std::net::TcpStream;
 use std::thread;
 
 use log::Log;
@@ -168,10 +168,7 @@ fn running_request_ends_before_the_process() {
             wait_until("the order is locked", HANG_LIMIT, || {
                 nodes[0].get(&key_of(42)).is_some()
             });
-            service.signal(signal);
-            wait_until("no new requests", HANG_LIMIT, || {
-                TcpStream::connect(&service.address).is_err()
-            });
+            service.begin_stop(signal);
             assert_eq!(request.join().unwrap().status, 200);
         });
         service.finish();

@@ -94,6 +94,15 @@ impl Service {
         kill_process(pid, signal).unwrap();
     }
 
+    /// Sends a signal that stops the service, and waits until it accepts no new requests.
+    #[track_caller]
+    pub(crate) fn begin_stop(&self, signal: Signal) {
+        self.signal(signal);
+        wait_until("no new requests", HANG_LIMIT, || {
+            TcpStream::connect(&self.address).is_err()
+        });
+    }
+
     /// Waits until the process has ended by itself, without a failure.
     #[track_caller]
     pub(crate) fn finish(mut self) {

@@ -15,8 +15,8 @@ in_memory!("guide/2-holding-a-lease":
     in_a_struct = 1,
     extended = 3,
     acquired_twice = 4,
-    on_a_thread = 11,
-    locking_nothing = 12,
+    on_a_thread = 8,
+    locking_nothing = 9,
 );
 as_process!("guide/2-holding-a-lease": selecting = 2);
 
@@ -40,6 +40,22 @@ async fn acquire_extend_and_a_second_acquire_print_what_the_chapter_shows() {
 
     acquired_twice::run(&server).await;
     assert_eq!(OUTPUT.take(), not_reentrant);
+}
+
+#[tokio::test(start_paused = true)]
+async fn release_reports_a_key_that_is_gone_although_no_renewal_has_noticed() {
+    let server = MemoryServer::new(Tokio::default());
+
+    tokio::join!(extended::run(&server), async {
+        sleep(Duration::from_secs(5)).await;
+        server.restart_empty();
+    });
+
+    let output = OUTPUT.take();
+    assert!(
+        output.contains("done\nError: the lease was lost"),
+        "{output}"
+    );
 }
 
 #[tokio::test(start_paused = true)]

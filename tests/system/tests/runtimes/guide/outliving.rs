@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use redlock_tests::harness::HANG_LIMIT;
-use redlock_tokio::{Lease, Lock, LockLost, MemoryServer, Tokio};
+use redlock_tokio::{Error, Lease, Lock, MemoryServer, Tokio};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::process::Command;
@@ -31,7 +31,7 @@ async fn child_outlives_the_lease_by_default() {
 
 #[tokio::test]
 async fn kill_on_drop_ends_the_child_but_not_its_children() {
-    let printed = async |lock: &Lock, mut command: Command| fragment!("guide/2-holding-a-lease": 9);
+    let printed = async |lock: &Lock, mut command: Command| fragment!("guide/2-holding-a-lease": 6);
 
     assert!(!outlives_lease(IN_CHILD, printed).await);
     assert!(outlives_lease(IN_GRANDCHILD, printed).await);
@@ -39,8 +39,8 @@ async fn kill_on_drop_ends_the_child_but_not_its_children() {
 
 #[tokio::test(start_paused = true)]
 async fn task_that_uses_the_lease_holds_it() {
-    async fn start(lock: &Lock) -> anyhow::Result<JoinHandle<Result<(), LockLost>>> {
-        Ok(fragment!("guide/2-holding-a-lease": 10))
+    async fn start(lock: &Lock) -> anyhow::Result<JoinHandle<Result<(), Error>>> {
+        Ok(fragment!("guide/2-holding-a-lease": 7))
     }
 
     assert!(is_locked_during_task(async |lock| start(lock).await.unwrap()).await);

@@ -1,5 +1,5 @@
-//! Requests, transactions and streams that outlive their lease, each beside the form that the guide
-//! prints. The files in `listings` are copies of those forms.
+//! Requests, transactions and streams that outlive their lease, each beside the form that the manual
+//! prints. The file in `listings` is a copy of the guide's form.
 
 mod payment;
 mod stream;
@@ -13,20 +13,10 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
 #[test]
-fn listings_are_those_of_the_guide() {
+fn listing_is_that_of_the_guide() {
     let page = include_str!("../../../../../../docs/guide/2-holding-a-lease.md");
 
-    for listing in [
-        include_str!("listings/insert_payment.rs"),
-        include_str!("listings/pay.rs"),
-        include_str!("listings/receipt.rs"),
-        include_str!("listings/write_first.rs"),
-    ] {
-        assert!(
-            code_blocks(page).any(|(_, code)| code == listing),
-            "{listing}"
-        );
-    }
+    assert!(code_blocks(page).any(|(_, code)| code == include_str!("listings/pay.rs")));
 }
 
 /// An HTTP server in this process. It stops when this is dropped.
@@ -56,11 +46,12 @@ fn patient_manager(url: &str) -> Manager {
     Manager::single(url, config.build().unwrap()).unwrap()
 }
 
-/// Returns 409 for a taken lock, and 500 for any other error.
+/// Returns 409 for a taken lock, 503 for a lost lease, and 500 for any other error.
 fn status_of(error: anyhow::Error) -> StatusCode {
     eprintln!("{error:#}");
     match error.downcast_ref() {
         Some(Error::NotAcquired(failure)) if failure.is_taken() => StatusCode::CONFLICT,
+        Some(Error::LockLost(_)) => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }

@@ -1,18 +1,21 @@
 //! A response whose body is streamed after its handler has returned.
 
+#[path = "../../../src/body.rs"]
+mod body;
+
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpStream;
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::to_bytes;
+use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::routing::get;
-use futures_util::StreamExt as _;
+use futures_util::{StreamExt as _, stream};
 use redlock_tests::harness::{HANG_LIMIT, own_servers, wait_until};
 use redlock_tokio::{Config, Error, Lease, Lock, Manager, MemoryServer, Renewal, Tokio};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::{HttpServer, patient_manager, status_of};
 use crate::service::{Reply, send};
@@ -24,12 +27,9 @@ const GET: &str = "GET /receipt";
 /// How long each page after the first takes. In real time, no test lasts that long.
 const PAGE_TIME: Duration = Duration::from_secs(3_600);
 
-include!("listings/receipt.rs");
-include!("listings/write_first.rs");
-
-async fn write(_order: i64) -> anyhow::Result<()> {
-    sleep(PAGE_TIME).await;
-    Ok(())
+fn receipt(lease: Lease, order: i64) -> Body {
+    let pages = stream::iter(1..=3).then(move |page| render(order, page));
+    body::body_with_lease(lease, pages.boxed())
 }
 
 async fn render(_order: i64, page: u32) -> String {
@@ -129,28 +129,25 @@ async fn stream_that_is_not_read_keeps_the_lease_unless_max_hold_is_set() {
     assert!(lock.try_acquire().await.is_err());
     drop(unread);
 
-    let lock = lock.configure(|settings| settings.max_hold(Duration::from_secs(60)));
+    let (max_hold, ttl) = (Duration::from_secs(2), Duration::from_secs(30));
+    let lock = lock.configure(|settings| settings.max_hold(max_hold));
     let _unread = receipt(lock.acquire().await.unwrap(), ORDER);
-    sleep(PAGE_TIME).await;
+    sleep(2 * max_hold).await;
+    assert!(lock.try_acquire().await.is_err());
+    sleep(ttl).await;
     assert!(lock.try_acquire().await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
-async fn task_that_returns_the_lease_holds_it_for_its_write_and_for_the_stream() {
+async fn stream_fails_at_its_end_if_the_key_is_gone_since_the_last_renewal() {
     let server = MemoryServer::new(Tokio::default());
-    let lock = renewed_lock(&server);
+    let lease = renewed_lock(&server).acquire().await.unwrap();
+    let body = body::body_with_lease(lease, stream::iter(["page".to_owned()]).boxed());
 
-    let for_the_stream = write_first(&lock, ORDER).await.unwrap();
-    assert!(lock.try_acquire().await.is_err());
-    drop(for_the_stream);
+    server.remove(RESOURCE);
 
-    // A disconnect drops the future of the handler.
-    let cancelled = timeout(PAGE_TIME / 4, write_first(&lock, ORDER)).await;
-    assert!(cancelled.is_err());
-    sleep(PAGE_TIME / 4).await;
-    assert!(server.get(RESOURCE).is_some());
-    sleep(PAGE_TIME).await;
-    assert_eq!(server.get(RESOURCE), None);
+    let error = to_bytes(body, usize::MAX).await.unwrap_err();
+    assert!(error.to_string().contains("the lease was lost"), "{error}");
 }
 
 fn renewed_lock(server: &MemoryServer) -> Lock {
