@@ -50,6 +50,15 @@ impl Site {
     }
 
     pub(super) fn spawn_with_password(&self, password: &str) -> Process {
+        let address = self.server.address();
+        self.spawn_with_url(&format!("redis://locker:{password}@{address}"))
+    }
+
+    pub(super) fn spawn_without_login(&self) -> Process {
+        self.spawn_with_url(&format!("redis://{}", self.server.address()))
+    }
+
+    fn spawn_with_url(&self, url: &str) -> Process {
         let log = File::options()
             .create(true)
             .append(true)
@@ -70,10 +79,7 @@ impl Site {
                 "REDIS_URL",
                 format!("redis://:admin@{}", self.server.address()),
             )
-            .env(
-                "REDLOCK_NODES",
-                format!("redis://locker:{password}@{}", self.server.address()),
-            );
+            .env("REDLOCK_NODES", url);
         command
             .current_dir(&self.folder)
             .stdin(Stdio::piped())

@@ -7,27 +7,33 @@ use std::{env, thread};
 
 use redlock_tests::harness::{HANG_LIMIT, unique, wait_until};
 use redlock_tests::manual::commands;
-use redlock_tokio::claims::{Claims, Counts};
+use redlock_tokio::claims::{Claim, Claims, Counts, Error};
 use redlock_tokio::{Config, Manager, MemoryServer, Tokio};
 use rustix::process::Signal;
 use tokio::runtime::Runtime;
 
 use super::process::{Process, Site};
 
+mod first {
+    include_examples!("recipes/queue-worker": 0);
+    pub(super) const MAIN: fn() -> anyhow::Result<()> = main;
+}
+
 #[allow(unreachable_pub, reason = "it is a library in the guide")]
 mod thumbnails {
-    include_examples!("recipes/queue-worker": 0);
+    include_examples!("recipes/queue-worker": 1);
 }
 
 mod printed_producer {
     use super::thumbnails;
-    include_examples!("recipes/queue-worker": 1);
+    include_examples!("recipes/queue-worker": 2);
     pub(super) const MAIN: fn() -> anyhow::Result<()> = main;
 }
 
 mod printed {
     use super::thumbnails;
-    include_examples!("recipes/queue-worker": 2 3 4 5 6 7);
+    include_examples!("recipes/queue-worker": 3 4 5 6 7 8);
+    include_examples!("recipes/leader": 3);
     pub(super) const MAIN: fn() = main;
 
     /// Runs the loop in four tasks for this long.
@@ -62,7 +68,8 @@ mod later {
             }
         }
     }
-    include_examples!("recipes/queue-worker": 2 3 4 5 6);
+    include_examples!("recipes/queue-worker": 3 4 5 6 7);
+    include_examples!("recipes/leader": 3);
     pub(super) const MAIN: fn() = main;
 }
 
@@ -76,17 +83,18 @@ struct Producer {
 
 impl Producer {
     fn new(site: &Site) -> Self {
+        Self::of_queue(site, "lock:{thumbnails}")
+    }
+
+    fn of_queue(site: &Site, name: &str) -> Self {
         fs::create_dir(site.folder.join("uploads")).unwrap();
         let config = Config::builder()
             .ttl(10 * HANG_LIMIT)
             .operation_timeout(HANG_LIMIT)
             .build()
             .unwrap();
-        let images = Claims::new(
-            &Manager::single(site.server.url(), config).unwrap(),
-            "lock:{thumbnails}",
-        )
-        .unwrap();
+        let images =
+            Claims::new(&Manager::single(site.server.url(), config).unwrap(), name).unwrap();
         Self {
             images,
             runtime: Runtime::new().unwrap(),
@@ -131,12 +139,59 @@ impl Producer {
 }
 
 #[test]
+fn first_worker_prints_what_the_chapter_shows_and_outlasts_a_restart() {
+    let Some(site) = Site::start(first::MAIN) else {
+        return;
+    };
+    let page = super::chapter("recipes/queue-worker");
+    let [(_, printed), ..] = commands::<12>(&page);
+    let _worker = site.spawn();
+    site.assert_begins_with(printed);
+
+    site.server.restart();
+    let producer = Producer::of_queue(&site, "lock:{previews}");
+    producer.upload(&site, 17, None);
+    producer.await_counts([2, 0, 0]);
+}
+
+#[test]
+fn wrong_or_missing_password_ends_the_first_worker() {
+    let Some(site) = Site::start(first::MAIN) else {
+        return;
+    };
+    assert_eq!(site.spawn_with_password("wrong").finish(), 1);
+    assert_eq!(site.count("connection rejected"), 1);
+
+    assert_eq!(site.spawn_without_login().finish(), 1);
+    assert_eq!(site.count("the queue cannot be used"), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn loss_of_a_claim_converts_to_the_error_of_the_queue() {
+    async fn handle(claim: &Claim, work: impl Future<Output = ()>) -> Result<(), Error> {
+        claim.run(work).await.map_err(redlock_tokio::Error::from)?;
+        Ok(())
+    }
+
+    let server = MemoryServer::new(Tokio::default());
+    let manager = Manager::single(&server, Config::default()).unwrap();
+    let images = Claims::new(&manager, "images").unwrap();
+    images.add("image-1", "").await.unwrap();
+    let claim = images.try_claim().await.unwrap().unwrap();
+
+    server.restart_empty();
+
+    let error = handle(&claim, std::future::pending()).await.unwrap_err();
+    assert!(matches!(error, Error::Lease(_)), "{error}");
+}
+
+#[test]
 fn second_run_of_the_producer_adds_nothing() {
     let Some(site) = Site::start(printed_producer::MAIN) else {
         return;
     };
     let page = super::chapter("recipes/queue-worker");
-    let [(_, first), (_, second), ..] = commands::<11>(&page);
+    let [_, (_, first), (_, second), ..] = commands::<12>(&page);
     assert_eq!([site.spawn().finish(), site.spawn().finish()], [0, 0]);
     site.assert_begins_with(&[first, second].concat());
 }
@@ -147,7 +202,7 @@ fn worker_prints_what_the_chapter_shows() {
         return;
     };
     let (producer, page) = (Producer::new(&site), super::chapter("recipes/queue-worker"));
-    let [_, _, mkdir, valid, invalid, (_, printed), ..] = commands::<11>(&page);
+    let [_, _, _, mkdir, valid, invalid, (_, printed), ..] = commands::<12>(&page);
     [mkdir, valid, invalid]
         .into_iter()
         .for_each(|command| site.prepare(command));
@@ -267,6 +322,15 @@ fn wrong_password_ends_the_worker() {
     };
     assert_eq!(site.spawn_with_password("wrong").finish(), 1);
     assert_eq!(site.count("connection rejected"), 1);
+}
+
+#[test]
+fn worker_without_a_login_ends_with_noauth() {
+    let Some(site) = Site::start(printed::MAIN) else {
+        return;
+    };
+    assert_eq!(site.spawn_without_login().finish(), 1);
+    assert_eq!(site.count("NOAUTH"), 1);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::Site;
 #[test]
 fn dead_letters_are_listed_revived_and_removed() {
     let Some(site) = Site::start() else { return };
-    let [.., counts, list, revive, remove, clear] = commands::<11>(include_str!(
+    let [.., counts, list, revive, remove, clear] = commands::<12>(include_str!(
         "../../../../../../docs/recipes/queue-worker.md"
     ));
     let runtime = tokio::runtime::Runtime::new().unwrap();
