@@ -37,7 +37,6 @@ pub struct Claims<R> {
     pub(crate) queue: Arc<Queue<R>>,
     /// Its leases go to the queue, and not to keys of their own.
     pub(crate) manager: Manager<R>,
-    lock: Lock<R>,
     /// The manager of the handle that [`new`](Self::new) has made. Closing it closes those of all
     /// configured clones.
     owner: Manager<R>,
@@ -140,21 +139,17 @@ impl<R: Runtime> Claims<R> {
             }
         }
 
-        // A claim is a fenced lease of a manager that sends the queue's scripts in place of its
-        // commands. The fencing counter is a field of `items`.
-        let fence = Arc::clone(&keys.items);
+        // A claim is a lease of a manager that sends the queue's scripts in place of its commands.
         let queue = Arc::new(Queue::new(parent.clone(), scripts, keys, &config));
         let manager = queue
             .scripts
             .manager(Arc::clone(&queue), config, owner.as_ref())?;
         let owner = owner.unwrap_or_else(|| manager.clone());
-        let lock = manager.lock(Arc::clone(&name)).fencing(fence);
 
         Ok(Self {
             name,
             queue,
             manager,
-            lock,
             owner,
             turn: Arc::default(),
         })
@@ -174,9 +169,22 @@ impl<R: Runtime> Claims<R> {
     /// the script, or if no async runtime runs here. It has `Closed` if the manager or the queue is
     /// closed, also during the call.
     pub async fn try_claim(&self) -> Result<Option<Claim<R>>, Error> {
+        self.claim_once(&self.lock_for_call()).await
+    }
+
+    /// Makes the lock through which one call claims. A queue's lock logs each cause of a failure
+    /// once, so a call that waits through an outage keeps its lock, and calls do not share one.
+    pub(crate) fn lock_for_call(&self) -> Lock<R> {
+        // The fencing counter is a field of `items`.
+        let fence = Arc::clone(&self.queue.keys.items);
+        self.manager.lock(Arc::clone(&self.name)).fencing(fence)
+    }
+
+    /// Claims the next item through the lock of a call.
+    pub(crate) async fn claim_once(&self, lock: &Lock<R>) -> Result<Option<Claim<R>>, Error> {
         let lease = loop {
             let unfinished = self.queue.unfinished();
-            match self.lock.try_acquire().await {
+            match lock.try_acquire().await {
                 Ok(lease) => break lease,
                 // To the lock, a claim that finds no item is a key that is taken.
                 Err(LeaseError::NotAcquired(failure)) if failure.is_taken() => {}
@@ -295,7 +303,6 @@ impl<R> Clone for Claims<R> {
             name: Arc::clone(&self.name),
             queue: Arc::clone(&self.queue),
             manager: self.manager.clone(),
-            lock: self.lock.clone(),
             owner: self.owner.clone(),
             turn: Arc::clone(&self.turn),
         }

@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, select};
-use redlock_driver::{Error as LeaseError, Instant, Reply, Runtime};
+use redlock_driver::{Error as LeaseError, Instant, Lock, Reply, Runtime};
 
 use crate::claim::Claim;
 use crate::claims::Claims;
@@ -43,22 +43,33 @@ impl<R: Runtime> Claims<R> {
     pub async fn claim_within(&self, patience: Duration) -> Result<Option<Claim<R>>, Error> {
         let runtime = self.queue.scripts.runtime();
         let end = runtime.now().saturating_add(patience);
+        let lock = self.lock_for_call();
 
-        let claimed = self.claim_after_backoff(end).await;
+        let claimed = self.claim_after_backoff(end, &lock).await;
         if is_final(&claimed) || runtime.now() >= end {
             return claimed;
         }
 
-        self.boxed_wait(claimed, end).await
+        self.boxed_wait(claimed, end, lock).await
     }
 
     #[inline(never)]
-    fn boxed_wait(&self, claimed: ClaimResult<R>, end: Instant) -> BoxFuture<'_, ClaimResult<R>> {
-        Box::pin(self.wait(claimed, end))
+    fn boxed_wait(
+        &self,
+        claimed: ClaimResult<R>,
+        end: Instant,
+        lock: Lock<R>,
+    ) -> BoxFuture<'_, ClaimResult<R>> {
+        Box::pin(self.wait(claimed, end, lock))
     }
 
     /// Waits until `end` for a better result than `claimed`.
-    async fn wait(&self, mut claimed: ClaimResult<R>, end: Instant) -> ClaimResult<R> {
+    async fn wait(
+        &self,
+        mut claimed: ClaimResult<R>,
+        end: Instant,
+        lock: Lock<R>,
+    ) -> ClaimResult<R> {
         let scripts = &self.queue.scripts;
         let runtime = scripts.runtime();
 
@@ -66,7 +77,7 @@ impl<R: Runtime> Claims<R> {
         let mut turn = self.turn.try_lock();
         if turn.is_none() {
             turn = within(scripts, end, self.turn.lock()).await;
-            claimed = self.claim_after_backoff(end).await;
+            claimed = self.claim_after_backoff(end, &lock).await;
         }
 
         let mut waiter = scripts.idle_waiter(&self.queue.keys.added, self.config());
@@ -94,7 +105,7 @@ impl<R: Runtime> Claims<R> {
             };
             waiter = scripts.in_task(wait).await.ok_or(LeaseError::NoRuntime)?;
 
-            claimed = self.claim_after_backoff(end).await;
+            claimed = self.claim_after_backoff(end, &lock).await;
         }
 
         // Only the first in line learns of new items. If several have come, it wakes the others.
@@ -111,13 +122,13 @@ impl<R: Runtime> Claims<R> {
 
     /// Claims once, at `end` at the latest. After an overload, a fleet of workers that all resumed at
     /// once would make the server late again.
-    async fn claim_after_backoff(&self, end: Instant) -> ClaimResult<R> {
+    async fn claim_after_backoff(&self, end: Instant, lock: &Lock<R>) -> ClaimResult<R> {
         if let Some(end_of_backoff) = self.manager.end_of_backoff(&self.name) {
             let resume_at = end_of_backoff.min(end);
             within(&self.queue.scripts, resume_at, self.manager.closing()).await;
         }
 
-        self.try_claim().await
+        self.claim_once(lock).await
     }
 
     /// Wakes a waiting process for each item that can be claimed.

@@ -9,6 +9,7 @@ mod clients;
 mod cluster;
 mod coverage;
 mod fleet;
+mod logs;
 mod overload;
 mod queue;
 mod run;

@@ -8,6 +8,7 @@ use futures_util::task::AtomicWaker;
 use redlock_core::{Error, Instant, LeaseMachine, LeaseSpec};
 
 use super::observe::log;
+use super::observe::logged_causes::LoggedCauses;
 use super::parts::commands::InFlight;
 use super::parts::turn::LeaseTurn;
 use super::registry::Context;
@@ -39,7 +40,8 @@ impl<R: Runtime> LeaseInner<R> {
     ///
     /// `turn` is the result of the caller's wait behind the other callers of its manager. `series`
     /// identifies the leases of that manager that follow each other on the resource. `start` is how
-    /// the lease lets other clients go first, if it does.
+    /// the lease lets other clients go first, if it does. `logged` has the causes that its call has
+    /// logged, if that may make several acquires.
     #[inline(never)]
     pub(crate) fn new(
         context: Arc<Context<R>>,
@@ -47,6 +49,7 @@ impl<R: Runtime> LeaseInner<R> {
         turn: Turn,
         series: SeriesId,
         start: Option<Start>,
+        logged: Option<LoggedCauses>,
     ) -> Arc<Self> {
         let turn = LeaseTurn::new(turn, series);
 
@@ -54,7 +57,7 @@ impl<R: Runtime> LeaseInner<R> {
             timer: context.leases.timer(&context.runtime, &context.events),
             timer_key: OnceLock::new(),
             spec: machine.spec().clone(),
-            state: Mutex::new(LockedLease::new(&context, machine, turn, start)),
+            state: Mutex::new(LockedLease::new(&context, machine, turn, start, logged)),
             changed: AtomicBool::new(false),
             watcher: AtomicWaker::new(),
             context,

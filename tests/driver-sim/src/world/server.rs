@@ -53,6 +53,7 @@ impl State {
             .set_read_only(self.now < server.read_only_until || self.links[link].is_demoted);
         let has_scripts = self.scenario.has_scripts;
         match words[..] {
+            [name, ..] if server.forbidden.contains(&name) => no_permission(name),
             ["AUTH", ..] => encode(&Reply::Ok),
             ["HELLO", "3", ..] => "%1\r\n+proto\r\n:3\r\n".to_owned(),
             ["INFO", "server"] => {
@@ -79,12 +80,7 @@ impl State {
             ["DELEX", ..] => "-ERR unknown command 'DELEX'\r\n".to_owned(),
             ["DELIFEQ", ..] if has_scripts => "-ERR unknown command 'DELIFEQ'\r\n".to_owned(),
             ["DELIFEQ"] => "-ERR wrong number of arguments for 'delifeq' command\r\n".to_owned(),
-            ["EVAL" | "EVALSHA", ..] if !has_scripts => {
-                format!(
-                    "-NOPERM User locker has no permissions to run the '{}' command\r\n",
-                    words[0].to_lowercase()
-                )
-            }
+            [name @ ("EVAL" | "EVALSHA"), ..] if !has_scripts => no_permission(name),
             _ if self.now < server.loading_until => {
                 "-LOADING Redis is loading the dataset in memory\r\n".to_owned()
             }
@@ -348,4 +344,9 @@ impl State {
             None => Reply::Int(replies.len() as i64),
         }
     }
+}
+
+fn no_permission(command: &str) -> String {
+    let name = command.to_lowercase();
+    format!("-NOPERM User locker has no permissions to run the '{name}' command\r\n")
 }

@@ -89,6 +89,8 @@ pub(crate) struct Server {
     pub(crate) has_old_keys_until: Millis,
     /// When it has last got such a key for each resource.
     pub(crate) old_key_at: BTreeMap<String, Millis>,
+    /// The commands for which the user has no permission.
+    pub(crate) forbidden: &'static [&'static str],
     pub(crate) queue: QueueState,
     pub(crate) replica: Replica,
     /// Set if it is a sentinel.

@@ -20,6 +20,7 @@ use self::acquire::Acquirer;
 pub use self::resources::IntoResources;
 use self::settings_rules::always_fenced;
 use crate::api::lease::{Lease, RunError};
+use crate::lease::LoggedCauses;
 use crate::runtime::{Runtime, cooperative_if};
 use crate::wait::AcquireMode;
 
@@ -75,6 +76,9 @@ pub struct Lock<R> {
     builder: ConfigBuilder,
     /// Built from the fields above.
     spec: Result<LeaseSpec, Error>,
+    /// What `try_acquire` has logged, if this is the lock of a queue. The queue makes a lock for each
+    /// call, and a call that waits tries it again and again.
+    logged: Option<LoggedCauses>,
 }
 
 // All public methods are in one block, the main ones first. The page of an adapter's alias keeps
@@ -272,9 +276,18 @@ impl<R: Runtime> Lock<R> {
     /// - [`Error::NoRuntime`] if no async runtime runs here, or it shuts down.
     /// - [`Error::NoRandomness`] if the operating system has no random bytes for the token.
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {
+        // Without sentinels, no failover repeats the acquire, which saves an allocation.
+        let may_fail_over = self.acquirer.support().has_sentinels();
+        let logged = may_fail_over.then(LoggedCauses::default);
+
         let acquire = || async {
             self.acquirer
-                .acquire(self.spec.clone()?, AcquireMode::Attempts, None)
+                .acquire(
+                    self.spec.clone()?,
+                    AcquireMode::Attempts,
+                    None,
+                    logged.as_ref(),
+                )
                 .await
         };
         let call = pin!(failover_retry::across_failover(
@@ -309,7 +322,12 @@ impl<R: Runtime> Lock<R> {
         let call = pin!(async {
             self.end_call(
                 self.acquirer
-                    .acquire(self.spec.clone()?, AcquireMode::Within(patience), None)
+                    .acquire(
+                        self.spec.clone()?,
+                        AcquireMode::Within(patience),
+                        None,
+                        None,
+                    )
                     .await,
             )
         });
@@ -349,7 +367,12 @@ impl<R: Runtime> Lock<R> {
         let call = pin!(async {
             self.end_call(
                 self.acquirer
-                    .acquire(self.spec.clone()?, AcquireMode::Once, None)
+                    .acquire(
+                        self.spec.clone()?,
+                        AcquireMode::Once,
+                        None,
+                        self.logged.as_ref(),
+                    )
                     .await,
             )
         });
@@ -530,6 +553,8 @@ impl<R: Runtime> Lock<R> {
             spec
         };
 
+        let is_of_queue = acquirer.context().counters.is_of_claims;
+
         Self {
             acquirer,
             defaults,
@@ -540,6 +565,7 @@ impl<R: Runtime> Lock<R> {
             label: None,
             builder,
             spec,
+            logged: is_of_queue.then(LoggedCauses::default),
         }
     }
 
@@ -607,6 +633,7 @@ impl<R> Clone for Lock<R> {
             label: self.label.clone(),
             builder: self.builder.clone(),
             spec: self.spec.clone(),
+            logged: self.logged.clone(),
         }
     }
 }

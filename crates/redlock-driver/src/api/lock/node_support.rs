@@ -25,6 +25,10 @@ impl NodeSupport {
         self.nodes.iter().any(Node::is_cluster)
     }
 
+    pub(crate) fn has_sentinels(&self) -> bool {
+        self.nodes.iter().any(Node::has_sentinels)
+    }
+
     /// Whether all nodes get the numbers that fenced acquires propose.
     pub(crate) fn supports_extras(&self) -> bool {
         self.nodes.iter().all(Node::supports_extras)

@@ -7,19 +7,21 @@ use redlock_core::{ConfigBuilder, Error, Instant};
 use super::Lock;
 use super::acquire::Acquirer;
 use crate::api::lease::Lease;
+use crate::lease::LoggedCauses;
 use crate::runtime::Runtime;
 use crate::wait::{AcquireMode, Precedence};
 
 impl<R: Runtime> Lock<R> {
     /// Acquires a lease that the caller does not get yet, so that `hold_at_least` does not apply to
-    /// it. `begun` is when its call began.
+    /// it. `begun` is when its call began, and `logged` has the causes that the call has logged.
     pub(crate) async fn acquire_part(
         &self,
         mode: AcquireMode,
         begun: Instant,
+        logged: &LoggedCauses,
     ) -> Result<Lease<R>, Error> {
         self.acquirer
-            .acquire(self.spec.clone()?, mode, Some(begun))
+            .acquire(self.spec.clone()?, mode, Some(begun), Some(logged))
             .await
     }
 

@@ -23,6 +23,7 @@ use super::PartError;
 use super::leases::Leases;
 use crate::api::lease::Lease;
 use crate::api::lock::Lock;
+use crate::lease::LoggedCauses;
 use crate::runtime::{Runtime, random_seed, timeout};
 use crate::wait::{AcquireMode, Precedence};
 
@@ -35,8 +36,9 @@ pub(super) async fn acquire_all<R: Runtime>(
     locks: &[Lock<R>],
     max_wait: Duration,
     without_time: AcquireMode,
+    logged: &LoggedCauses,
 ) -> Result<Leases<R>, PartError> {
-    let mut call = AcquireAll::new(locks, max_wait, without_time)?;
+    let mut call = AcquireAll::new(locks, max_wait, without_time, logged)?;
     let mut acquires = FuturesUnordered::new();
     let mut limit = pin!(timeout::sleep_in_task(call.clock, call.limit()));
     // Set if a part was acquired after the deadline. The acquires of the others must not take
@@ -113,6 +115,7 @@ struct AcquireAll<'a, R: Runtime> {
     begun: Instant,
     deadline: Instant,
     without_time: AcquireMode,
+    logged: &'a LoggedCauses,
     settlement: Settlement,
     /// The lease of each part that is acquired.
     leases: Vec<Option<Lease<R>>>,
@@ -135,6 +138,7 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
         locks: &'a [Lock<R>],
         max_wait: Duration,
         without_time: AcquireMode,
+        logged: &'a LoggedCauses,
     ) -> Result<Self, PartError> {
         debug_assert!(!locks.is_empty(), "`Locks::check` refuses an empty list");
         let first = &locks[0];
@@ -159,6 +163,7 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
             begun,
             deadline,
             without_time,
+            logged,
             leases: locks.iter().map(|_| None).collect(),
             unstarted: VecDeque::new(),
             try_until: begun,
@@ -214,7 +219,8 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
         let elapsed = now.saturating_since(self.begun);
         let begun = lock.runtime().now().saturating_sub(elapsed);
 
-        async move { (rank, lock.acquire_part(mode, begun).await) }
+        let logged = self.logged;
+        async move { (rank, lock.acquire_part(mode, begun, logged).await) }
     }
 
     /// Passes the result of one acquire to the settlement, and returns the next step.

@@ -23,6 +23,7 @@ use redlock_core::{Config, ConfigError, Error, Instant, NotAcquired, NotAcquired
 
 use crate::api::lease::Lease;
 use crate::api::lock::Lock;
+use crate::lease::LoggedCauses;
 use crate::runtime::{Runtime, timeout};
 use crate::wait::{
     AcquireMode, MAX_LINES, MOMENT, PoolAttempt, PoolKey, PoolLoad, PoolMember, Precedence, Start,
@@ -38,6 +39,7 @@ pub(super) struct Choice<'a, R> {
     pub(super) mode: AcquireMode,
     pub(super) begun: Instant,
     pub(super) seed: u64,
+    pub(super) logged: &'a LoggedCauses,
 }
 
 /// The result of trying the resources one after the other.
@@ -108,7 +110,7 @@ impl<R: Runtime> Choice<'_, R> {
                 }
             }
 
-            let failure = match lock.acquire_part(mode, self.begun).await {
+            let failure = match lock.acquire_part(mode, self.begun, self.logged).await {
                 Ok(lease) => return Ok(FirstPass::Acquired(lease)),
                 Err(Error::NotAcquired(failure)) => failure,
                 Err(error) => return Err(error),
@@ -155,7 +157,7 @@ impl<R: Runtime> Choice<'_, R> {
         };
         let mut acquires = FuturesUnordered::new();
         for lock in self.shuffled() {
-            acquires.push(lock.acquire_part(mode, self.begun));
+            acquires.push(lock.acquire_part(mode, self.begun, self.logged));
         }
 
         let first_lease = async {
@@ -290,7 +292,10 @@ impl<R: Runtime> Choice<'_, R> {
     /// failed.
     async fn try_resource(&self, attempt: PoolAttempt<'_>) -> Result<Option<Found<R>>, Error> {
         let lock = &self.locks[attempt.index()];
-        match lock.acquire_part(AcquireMode::Once, self.begun).await {
+        match lock
+            .acquire_part(AcquireMode::Once, self.begun, self.logged)
+            .await
+        {
             Ok(lease) => {
                 let follows_wait = attempt.follows_wait();
                 attempt.on_acquired(lease.lost().or_released());

@@ -19,6 +19,7 @@ pub use self::any::AnyLock;
 pub use self::leases::Leases;
 use crate::api::lock::Lock;
 use crate::api::lock::failover_retry::across_failover;
+use crate::lease::LoggedCauses;
 use crate::runtime::{Runtime, cooperative};
 use crate::wait::AcquireMode;
 
@@ -95,7 +96,8 @@ impl<R: Runtime> Locks<R> {
             AcquireMode::Once
         };
 
-        let acquire = || self.acquire_in(max_wait, mode);
+        let logged = LoggedCauses::default();
+        let acquire = || self.acquire_in(max_wait, mode, &logged);
         across_failover(&self.parts, |failed: &PartError| &failed.error, acquire)
             .await
             .inspect_err(|failed| self.count_error(failed))
@@ -124,7 +126,8 @@ impl<R: Runtime> Locks<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Leases<R>, PartError> {
-        self.acquire_in(patience, AcquireMode::Once)
+        let logged = LoggedCauses::default();
+        self.acquire_in(patience, AcquireMode::Once, &logged)
             .await
             .inspect_err(|failed| self.count_error(failed))
     }
@@ -152,13 +155,15 @@ impl<R: Runtime> Locks<R> {
         &self,
         max_wait: Duration,
         without_time: AcquireMode,
+        logged: &LoggedCauses,
     ) -> Result<Leases<R>, PartError> {
         let call = pin!(async {
             self.check()?;
 
             let first = &self.parts[0];
             let begun = first.runtime().now();
-            let acquired = acquire_all::acquire_all(&self.parts, max_wait, without_time).await;
+            let acquired =
+                acquire_all::acquire_all(&self.parts, max_wait, without_time, logged).await;
 
             first.count_wait(begun, acquired.as_ref().err().map(|failed| &failed.error));
             acquired

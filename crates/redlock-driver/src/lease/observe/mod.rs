@@ -4,7 +4,9 @@
 pub(crate) mod histogram;
 pub(crate) mod lag;
 pub(crate) mod log;
+pub(crate) mod logged_causes;
 pub(super) mod overload;
 pub(crate) mod refusals;
 pub(crate) mod reporter;
 pub(crate) mod stats;
+pub(crate) mod subscriber;

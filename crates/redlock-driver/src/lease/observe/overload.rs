@@ -6,7 +6,7 @@ use std::time::Duration;
 use redlock_core::{CauseKind, Fault, Instant, NotAcquired, Outcome};
 use tracing::warn;
 
-use super::log::catching_panic;
+use super::subscriber::catching_panic;
 use crate::log_target;
 use crate::node::Node;
 use crate::request::NodeState;

@@ -3,6 +3,7 @@
 //! The phase of the node cannot tell that: a frozen server accepts connections, so its node is up
 //! again after each dial.
 
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,8 @@ pub(crate) struct HealthReporter {
     /// The earliest timeout of the requests since the last reply. Their own timeouts do not serve
     /// for that: they begin again on a new connection, and so end after their callers have failed.
     reply_due: Option<Instant>,
+    /// A connection has stalled since the last reply that came in time.
+    has_stalled: bool,
     /// What is known of the last restart of the server, if there is a restart guard.
     quarantine: Option<Quarantine>,
 }
@@ -27,6 +30,7 @@ impl HealthReporter {
         Self {
             tracker,
             reply_due: None,
+            has_stalled: false,
             quarantine: restart_guard.map(Quarantine::new),
         }
     }
@@ -79,10 +83,21 @@ impl HealthReporter {
     }
 
     #[inline]
-    pub(crate) fn report_reply<S>(&self, now: Instant, reply: &Reply, out: &mut Outbox<S>) {
+    pub(crate) fn report_reply<S>(&mut self, now: Instant, reply: &Reply, out: &mut Outbox<S>) {
+        self.has_stalled = false;
+
         if let Some(event) = self.tracker.on_reply(now, reply) {
             out.push(Output::Health(event));
         }
+    }
+
+    /// Reports that the connection of this generation has stalled.
+    pub(crate) fn report_stall<S>(&mut self, generation: u64, out: &mut Outbox<S>) {
+        let is_repetition = mem::replace(&mut self.has_stalled, true);
+        out.push(Output::Stalled {
+            generation,
+            is_repetition,
+        });
     }
 
     pub(crate) fn report_connected<S>(&self, now: Instant, out: &mut Outbox<S>) {

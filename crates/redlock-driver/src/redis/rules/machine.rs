@@ -1334,6 +1334,11 @@ impl<S> NodeMachine<S> {
         };
         self.out
             .push(Output::Left(connection.generation(), reason.clone()));
+        if reason == LeaveReason::Stalled {
+            self.health
+                .report_stall(connection.generation(), &mut self.out);
+        }
+
         // Only the backlog of the current connection holds requests back.
         self.review_held_back(now);
 

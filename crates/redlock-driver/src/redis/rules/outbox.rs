@@ -34,6 +34,12 @@ pub(crate) enum Output {
     Close(u64),
     /// The connection of this generation is not in use any more.
     Left(u64, LeaveReason),
+    /// The connection of this generation has stalled. It is a repetition if no reply has come in
+    /// time since another one did.
+    Stalled {
+        generation: u64,
+        is_repetition: bool,
+    },
     /// The connections are closed, because the host name has left their server.
     Moved,
     /// A connection stays in use beyond its lifetime, because the dial has failed.

@@ -372,6 +372,7 @@ impl World {
                     );
                 }
                 Output::Left(..)
+                | Output::Stalled { .. }
                 | Output::Redial { .. }
                 | Output::Redirected
                 | Output::ReportRead

@@ -6,6 +6,7 @@
 mod dial;
 mod lag_rules;
 mod last_connection;
+mod log;
 mod managed;
 mod node_task;
 mod replies;

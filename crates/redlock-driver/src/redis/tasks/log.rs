@@ -1,0 +1,120 @@
+//! Logs what happens to the connections of a node.
+
+use std::mem;
+
+use redlock_core::{Cause, CauseKind, ErrorClass, Problem};
+use tracing::{debug, warn};
+
+use crate::log_target;
+use crate::redis::connect::Uptime;
+use crate::redis::rules::{LeaveReason, Output};
+
+/// Warns of the first failure of each kind, and logs its repetitions at DEBUG.
+#[derive(Default)]
+pub(super) struct ConnectionLog {
+    /// Why an old connection was kept, unless a dial has succeeded since.
+    not_replaced: Option<(CauseKind, Problem)>,
+    /// The server has not told its uptime at the last dial that succeeded.
+    is_uptime_unknown: bool,
+}
+
+impl ConnectionLog {
+    /// Takes a dial that has succeeded, and logs if the server has not told its uptime.
+    pub(super) fn on_dialled(&mut self, node: &str, uptime: Option<&Uptime>) {
+        self.not_replaced = None;
+
+        let Some(Uptime::Unknown(reason)) = uptime else {
+            self.is_uptime_unknown = false;
+            return;
+        };
+
+        let message = "does not say how long it has been running, so it does not vote";
+        let is_repetition = mem::replace(&mut self.is_uptime_unknown, true);
+        if is_repetition {
+            debug!(target: log_target::CONNECTIONS, %node, %reason, "{message}");
+        } else {
+            warn!(target: log_target::CONNECTIONS, %node, %reason, "{message}");
+        }
+    }
+
+    /// Logs an output of the machine.
+    pub(super) fn on_output(&mut self, node: &str, output: &Output) {
+        match output {
+            Output::Left(generation, LeaveReason::Broken(cause)) => {
+                debug!(target: log_target::CONNECTIONS, %node, generation, %cause, "connection lost");
+            }
+            Output::Stalled {
+                generation,
+                is_repetition,
+            } => {
+                let message =
+                    "no reply in time: opening another connection, unless this one replies first";
+                if *is_repetition {
+                    debug!(target: log_target::CONNECTIONS, %node, generation, "{message}");
+                } else {
+                    warn!(target: log_target::CONNECTIONS, %node, generation, "{message}");
+                }
+            }
+            Output::Failover { has_moved: false } => {
+                warn!(target: log_target::CONNECTIONS, %node, "a failover is under way: requests wait");
+            }
+            Output::Failover { has_moved: true } => {
+                warn!(target: log_target::CONNECTIONS, %node, "the sentinels name another primary");
+            }
+            Output::Left(generation, LeaveReason::Replaced) => {
+                debug!(target: log_target::CONNECTIONS, %node, generation, "connection replaced by a new one");
+            }
+            Output::Redial {
+                class: ErrorClass::Replica,
+                count: 1,
+            } => {
+                warn!(
+                    target: log_target::CONNECTIONS, %node,
+                    "the server is a replica: connecting again, because the address may lead to the primary by now"
+                );
+            }
+            Output::Redial { count: 1, .. } => {
+                warn!(
+                    target: log_target::CONNECTIONS, %node,
+                    "the server wants a login: connecting again, because the old one may have expired"
+                );
+            }
+            Output::Redial { count, .. } => {
+                debug!(
+                    target: log_target::CONNECTIONS, %node, reconnects = count,
+                    "the server still refuses: connecting again"
+                );
+            }
+            Output::Moved => {
+                warn!(
+                    target: log_target::DNS, %node,
+                    "the host name has moved to an address that gives no connection: leases are not renewed at the old one"
+                );
+            }
+            Output::NotReplaced(cause) => self.on_not_replaced(node, cause),
+            Output::Health(event) => event.log(node),
+            Output::Left(_, LeaveReason::Stalled)
+            | Output::Dial
+            | Output::CancelDial
+            | Output::Redirected
+            | Output::ReportRead
+            | Output::AskSentinels(_)
+            | Output::WaitRefused(_)
+            | Output::WaitAccepted
+            | Output::ReplicaOnline(_)
+            | Output::Close(_) => {}
+        }
+    }
+
+    fn on_not_replaced(&mut self, node: &str, cause: &Cause) {
+        let message = "cannot open a new connection: keeping the old one";
+        let current = (cause.kind(), cause.problem());
+
+        let previous = self.not_replaced.replace(current);
+        if previous == Some(current) {
+            debug!(target: log_target::CONNECTIONS, %node, %cause, "{message}");
+        } else {
+            warn!(target: log_target::CONNECTIONS, %node, %cause, "{message}");
+        }
+    }
+}
