@@ -67,7 +67,7 @@ impl Secret for Certificate {
             RootCertStore::empty().add_parsable_certificates(parsed.unwrap_or_default());
 
         if valid == 0 || invalid > 0 {
-            return Err("the CA certificate is missing or damaged");
+            return Err("the CA certificate is missing, or rustls cannot parse it");
         }
         Ok(())
     }
@@ -82,7 +82,9 @@ impl Secret for Identity {
         Endpoint::from_static("https://localhost")
             .tls_config(config)
             .map(drop)
-            .map_err(|_| "the client's certificate and its key are damaged, or do not match")
+            .map_err(
+                |_| "rustls cannot parse the client's certificate or its key, or they do not match",
+            )
     }
 }
 

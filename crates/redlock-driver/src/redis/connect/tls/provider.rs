@@ -138,7 +138,7 @@ fn validate(certificates: &TlsCertificates) -> Result<(), &'static str> {
     if let Some(authorities) = &certificates.root_cert {
         let (valid, invalid) = RootCertStore::empty().add_parsable_certificates(parse(authorities));
         if valid == 0 || invalid > 0 {
-            return Err("the CA certificate is missing or damaged");
+            return Err("the CA certificate is missing, or rustls cannot parse it");
         }
     }
 
@@ -158,7 +158,7 @@ fn validate(certificates: &TlsCertificates) -> Result<(), &'static str> {
             rustls::Error::InconsistentKeys(_) => {
                 "the private key does not belong to the client's certificate"
             }
-            _ => "the client's certificate or its key is missing or damaged",
+            _ => "the client's certificate or its key is missing, or rustls cannot parse it",
         })
 }
 
