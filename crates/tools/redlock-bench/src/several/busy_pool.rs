@@ -3,8 +3,6 @@
 //! The bare commands and `rslock` have no semaphore. Their tasks try one resource after the other,
 //! and pause if all are taken.
 
-#![expect(clippy::disallowed_methods, reason = "a bench measures real time")]
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
