@@ -5,13 +5,15 @@
 //! which needs no consensus. The line decides only who asks. If a place is lost or stays too long,
 //! leases are as safe as without it.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::mem;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use redlock_driver::{Instant, Runtime as _, Stream, Ttl};
 use tokio::sync::watch::{Sender, channel};
@@ -27,8 +29,22 @@ pub(crate) struct Lines {
     keys: Arc<Keys>,
     /// By the key that they wait for.
     first: Mutex<BTreeMap<Arc<str>, First>>,
-    /// Has one receiver for each waiter whose place may exist.
-    waiters: Sender<()>,
+    /// Each lives as long as its place may exist.
+    waiters: Mutex<Vec<Weak<Waiter>>>,
+}
+
+/// What the task of a place shares with [`Lines::left`].
+struct Waiter {
+    /// Identifies the runtime of the task.
+    runtime: Box<dyn Any + Send + Sync>,
+    /// The etcd lease of the place. It is stored before a place can have it.
+    lease: Sender<Option<i64>>,
+}
+
+impl Waiter {
+    fn is_on<T: Eq + 'static>(&self, runtime: &T) -> bool {
+        self.runtime.downcast_ref() == Some(runtime)
+    }
 }
 
 /// A place that is the first of its line.
@@ -55,7 +71,7 @@ impl Lines {
             cluster,
             keys,
             first: Mutex::default(),
-            waiters: Sender::default(),
+            waiters: Mutex::default(),
         }
     }
 
@@ -68,20 +84,23 @@ impl Lines {
         let (is_first, changes) = channel(false);
         let lines = Arc::clone(self);
         let key = Arc::clone(key);
-        let waiter = self.waiters.subscribe();
+        let waiter = self.add_waiter();
 
         // Without a runtime the task is dropped, which ends the stream.
         let _ = self.cluster.runtime().spawn(async move {
-            let mut lease = None;
             tokio::select! {
                 biased;
                 () = is_first.closed() => {}
-                _ = lines.wait(&key, &is_first, &mut lease) => {}
+                _ = lines.wait(&key, &is_first, &waiter.lease) => {}
             }
 
             // The stream ends at once, but `left` also waits until the place is deleted.
             drop(is_first);
-            lines.leave(&key, lease).await;
+            let lease = *waiter.lease.borrow();
+            if let Some(id) = lease {
+                lines.forget(&key, id);
+                lines.revoke(id).await;
+            }
             drop(waiter);
         });
 
@@ -94,7 +113,8 @@ impl Lines {
 
     /// Resolves when all waiters have left.
     pub(crate) async fn left(&self) {
-        self.waiters.closed().await;
+        let waiters = self.waiters().clone();
+        join_all(waiters.iter().map(|waiter| self.wait_until_left(waiter))).await;
     }
 
     /// Notes what a watch has reported.
@@ -140,6 +160,38 @@ impl Lines {
         Ok(self.cluster.until(self.cluster.after(moment), taken).await == Some(true))
     }
 
+    /// Lists a waiter whose task is spawned here.
+    fn add_waiter(&self) -> Arc<Waiter> {
+        let waiter = Arc::new(Waiter {
+            runtime: Box::new(self.cluster.runtime().here()),
+            lease: Sender::new(None),
+        });
+
+        let mut waiters = self.waiters();
+        waiters.retain(|waiter| waiter.strong_count() > 0);
+        waiters.push(Arc::downgrade(&waiter));
+        waiter
+    }
+
+    /// Resolves when the place of a waiter is deleted. If its task is on another runtime, that may
+    /// be idle, so this deletes the place itself.
+    async fn wait_until_left(&self, waiter: &Weak<Waiter>) {
+        let Some(waiter) = waiter.upgrade() else {
+            return;
+        };
+        let is_on_this_runtime = waiter.is_on(&self.cluster.runtime().here());
+        let mut lease = waiter.lease.subscribe();
+        drop(waiter);
+
+        let id = *lease.borrow();
+        if is_on_this_runtime {
+            // The channel closes when the task ends.
+            while lease.changed().await.is_ok() {}
+        } else if let Some(id) = id {
+            self.revoke(id).await;
+        }
+    }
+
     /// Returns whether this transport is the first, and uses up the report that the key is free.
     fn take_turn(&self, key: &str) -> Turn {
         let mut firsts = self.first();
@@ -168,7 +220,7 @@ impl Lines {
         &self,
         key: &Arc<str>,
         is_first: &Sender<bool>,
-        lease: &mut Option<i64>,
+        lease: &Sender<Option<i64>>,
     ) -> Option<Infallible> {
         // A user without the permission for the places is refused before the first write.
         self.cluster.call(&places(key), self.end()).await.ok()?;
@@ -176,7 +228,7 @@ impl Lines {
 
         loop {
             let id = self.keys.grant(ttl, self.end()).await.ok()?;
-            *lease = Some(id);
+            lease.send_replace(Some(id));
 
             tokio::select! {
                 biased;
@@ -273,10 +325,7 @@ impl Lines {
 
     /// Revokes the lease of a place. That deletes the place, and refuses a transaction that is
     /// still on its way.
-    async fn leave(&self, key: &str, lease: Option<i64>) {
-        let Some(id) = lease else { return };
-        self.forget(key, id);
-
+    async fn revoke(&self, id: i64) {
         // After an error the place expires.
         let _ = self
             .cluster
@@ -304,6 +353,10 @@ impl Lines {
 
     fn end(&self) -> Deadline {
         self.cluster.after(TIMEOUT).into()
+    }
+
+    fn waiters(&self) -> MutexGuard<'_, Vec<Weak<Waiter>>> {
+        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn first(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, First>> {

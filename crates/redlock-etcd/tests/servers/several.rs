@@ -295,3 +295,30 @@ async fn managers_that_wait_for_a_pool_are_served_in_order() {
     })
     .await;
 }
+
+#[test]
+fn close_deletes_the_place_of_an_idle_runtime() {
+    let servers = EtcdCluster::start(1);
+    for name in names(10) {
+        servers.ctl(&["put", &name, "another client"]);
+    }
+
+    let [idle, closing] = [(); 2].map(|()| {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().build().unwrap()
+    });
+    let config = patient().ttl(HOUR).operation_timeout(2 * HANG_LIMIT);
+    let manager = manager(&servers, config);
+    let places = || keys(&servers, "r000:redlock-line:").len();
+    idle.block_on(async {
+        let any = manager.lock_any(names(10));
+        let waiter = tokio::spawn(async move { any.acquire_within(HOUR).await });
+        eventually("it has a place", async || places() == 1).await;
+        waiter.abort();
+    });
+
+    let closed =
+        closing.block_on(async { tokio::time::timeout(HANG_LIMIT, manager.close()).await });
+    assert!(closed.is_ok());
+    assert_eq!(places(), 0);
+}

@@ -231,3 +231,34 @@ fn place_is_given_up_before_the_runtime_of_its_caller_goes_idle() {
         places(&servers).is_empty()
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn close_does_not_wait_for_the_place_of_an_idle_runtime() {
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
+    let server = &servers[0];
+    for slot in slots() {
+        server.set(&slot, "another client");
+    }
+
+    let [idle, closing] = [(); 2].map(|()| {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().build().unwrap()
+    });
+    let manager = manager(&[server.url()], patient().operation_timeout(2 * HANG_LIMIT));
+    idle.block_on(async {
+        let waiter = start_waiter(&manager, 0);
+        while places(&servers).is_empty() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        waiter.abort();
+    });
+
+    let closed = closing.block_on(async { timeout(HANG_LIMIT, manager.close()).await });
+    assert!(closed.is_ok());
+    wait_until("the line has expired", HANG_LIMIT, || {
+        server.keys_matching("*:redlock-line:*").is_empty()
+    });
+}

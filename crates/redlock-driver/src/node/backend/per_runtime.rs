@@ -4,7 +4,6 @@
 //! end of that one would fail the requests of all, and while it is not driven no other would get a
 //! reply.
 
-use std::any::Any;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ use crate::redis::{
 use crate::request::{
     KeyWatch, NodeState, OpenReleases, ReplySink, Request, RequestId, SendOptions,
 };
-use crate::runtime::{Runtime, lock};
+use crate::runtime::{Runtime, RuntimeId, is_same, lock};
 
 /// A node whose connections the driver opens with `C`, once for each runtime that uses it at the
 /// same time.
@@ -49,8 +48,6 @@ struct Instance<C: Connect> {
     here: Option<RuntimeId>,
     connection: Managed<C>,
 }
-
-type RuntimeId = Arc<dyn Any + Send + Sync>;
 
 /// The connection of one runtime: to one primary, or to all primaries of a cluster.
 #[derive(Clone)]
@@ -237,10 +234,6 @@ impl InstanceRequest {
             id: RequestId(packed / MAX_RUNTIMES as u64),
         }
     }
-}
-
-fn is_same<T: Eq + 'static>(known: Option<&RuntimeId>, here: &T) -> bool {
-    known.and_then(|known| known.downcast_ref::<T>()) == Some(here)
 }
 
 impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {

@@ -3,9 +3,10 @@
 mod place;
 mod redis_place;
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -19,7 +20,7 @@ pub(crate) use self::redis_place::wake_line;
 use crate::log_target;
 use crate::node::Node;
 use crate::redis::cluster::hash_slot;
-use crate::runtime::{OnDrop, Runtime, fork, lock, timeout};
+use crate::runtime::{OnDrop, Runtime, RuntimeId, fork, is_same, lock, timeout};
 
 /// Chooses the node for each place of a manager, and runs a task for it.
 pub(crate) struct Lines {
@@ -27,6 +28,8 @@ pub(crate) struct Lines {
     /// lists.
     nodes: Vec<LineNode>,
     places: AtomicUsize,
+    /// The runtime of each place of a pool. An entry lives as long as the task of its place.
+    pool_places: Mutex<Vec<Weak<dyn Any + Send + Sync>>>,
     /// Counts the callers that wait at the nodes: each has a clone.
     waiters: Arc<()>,
 }
@@ -61,6 +64,7 @@ impl Lines {
         Arc::new(Self {
             nodes,
             places: AtomicUsize::new(0),
+            pool_places: Mutex::default(),
             waiters: Arc::default(),
         })
     }
@@ -72,6 +76,34 @@ impl Lines {
         runtime: &R,
         key: &Arc<str>,
         operation_timeout: Duration,
+    ) -> Place {
+        self.spawn_place(runtime, key, operation_timeout, None)
+    }
+
+    /// Joins the line of a pool. [`left`](Self::left) waits for this place only on its own runtime.
+    pub(crate) fn join_for_pool<R: Runtime>(
+        self: &Arc<Self>,
+        runtime: &R,
+        name: &Arc<str>,
+        operation_timeout: Duration,
+    ) -> Place {
+        let entry: RuntimeId = Arc::new(runtime.here());
+
+        let mut pool_places = lock(&self.pool_places);
+        pool_places.retain(|entry| entry.strong_count() > 0);
+        pool_places.push(Arc::downgrade(&entry));
+        drop(pool_places);
+
+        self.spawn_place(runtime, name, operation_timeout, Some(entry))
+    }
+
+    /// Spawns the task of a place, which owns its entry in `pool_places`, if it has one.
+    fn spawn_place<R: Runtime>(
+        self: &Arc<Self>,
+        runtime: &R,
+        key: &Arc<str>,
+        operation_timeout: Duration,
+        pool_entry: Option<RuntimeId>,
     ) -> Place {
         let (mut positions, place) = place::channel();
 
@@ -90,6 +122,7 @@ impl Lines {
         let key = Arc::clone(key);
         let task = async move {
             let _counted = counted;
+            let _pool_entry = pool_entry;
             lines
                 .keep_place_at_any_node(&task_runtime, &key, operation_timeout, &mut positions)
                 .await;
@@ -138,9 +171,22 @@ impl Lines {
         u32::try_from(Arc::strong_count(&self.waiters)).unwrap_or(u32::MAX)
     }
 
-    /// Resolves when the manager has left all lines.
+    /// Resolves when the manager has left all lines, except those of pools on other runtimes.
+    ///
+    /// Such a runtime may be idle. Its place then expires, and meanwhile delays the other managers
+    /// by a `retry_delay` at most.
     pub(crate) async fn left(&self, runtime: &impl Runtime) {
-        timeout::poll_until(runtime, || self.places.load(Ordering::Acquire) == 0).await;
+        let has_left =
+            || self.places.load(Ordering::Acquire) <= self.pool_places_elsewhere(runtime);
+        timeout::poll_until(runtime, has_left).await;
+    }
+
+    fn pool_places_elsewhere(&self, runtime: &impl Runtime) -> usize {
+        let here = runtime.here();
+        let entries = lock(&self.pool_places);
+
+        let runtimes = entries.iter().filter_map(Weak::upgrade);
+        runtimes.filter(|own| !is_same(Some(own), &here)).count()
     }
 }
 
