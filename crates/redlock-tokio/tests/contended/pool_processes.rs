@@ -125,10 +125,12 @@ const PATIENCE: Duration = HANG_LIMIT.saturating_mul(5);
 
 async fn work(manager: &Manager, counters: &mut Counters) {
     let any = manager.lock_any(slots());
-    any.run_within(PATIENCE, async |_| sleep(WORK).await)
-        .await
-        .unwrap();
-    counters.add("turns", 1);
+    let lease = any.acquire_within(PATIENCE).await.unwrap();
+
+    // If all leases ended together, a process that loses each race would still get one.
+    let percent = 50 + counters.add("turns", 1) * 61 % 100;
+    sleep(WORK * percent as u32 / 100).await;
+    lease.release().await.unwrap();
 }
 
 /// Reads as in the example `readers_writers`, whose pool is too small for a line.
