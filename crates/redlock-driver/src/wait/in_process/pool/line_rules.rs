@@ -62,6 +62,14 @@ impl PoolLine {
         matches!(self.stage, LineStage::First { .. })
     }
 
+    /// Whether other managers are before this one, or were before its turn.
+    pub(super) const fn follows_others(&self) -> bool {
+        match self.stage {
+            LineStage::First { was_behind, .. } => was_behind,
+            _ => self.is_behind(),
+        }
+    }
+
     /// Whether the line gives the manager its turn after a wait. `has_paused` says that it has
     /// found all resources taken.
     pub(super) const fn has_waited_for_turn(&self, has_paused: bool) -> bool {

@@ -5,8 +5,8 @@
 //! tried at once. Each attempt goes to the earliest caller that has none, so the number of commands
 //! does not grow with the number of callers that wait.
 //!
-//! While other managers are before this one in the pool's line, the scan does not start again, and
-//! [`PoolLine`] decides which free resources are tried.
+//! While other managers are before this one in the pool's line, new callers do not prolong the
+//! scan, and [`PoolLine`] decides which free resources are tried.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -35,7 +35,7 @@ pub(super) struct Search {
     /// Resources that are reported as free, and are to be tried.
     free: BTreeSet<usize>,
     line: PoolLine,
-    /// The first scan has not begun, because other managers go first.
+    /// The first scan has not begun, because the search has begun in the line.
     is_scan_deferred: bool,
     in_flight: usize,
     /// How many attempts have a result.
@@ -298,6 +298,10 @@ impl Search {
         self.line.is_joined()
     }
 
+    pub(super) const fn is_behind(&self) -> bool {
+        self.line.is_behind()
+    }
+
     /// Returns when the manager goes to the back of the line. `None` until it has a lease as the
     /// first.
     pub(super) const fn end_of_turn(&self) -> Option<Instant> {
@@ -324,6 +328,11 @@ impl Search {
         let stops_waiting_for_others = was_behind && !self.line.is_behind();
         if becomes_first || stops_waiting_for_others {
             self.free.append(&mut self.line.take_all());
+        }
+
+        // After a wait behind others, the watches show all free resources. A scan would also outlast
+        // the manager's turn, and take resources from the next.
+        if !self.line.follows_others() {
             self.start_deferred_scan();
         }
     }

@@ -23,7 +23,7 @@ use crate::node::Node;
 use crate::request::{KeyState, KeyWatch};
 use crate::runtime::{OnDrop, Runtime, timeout};
 use crate::wait::between_processes::line::Lines;
-use crate::wait::times::{fallback_poll_interval, random_pause, retry_delay};
+use crate::wait::times::{BEHIND_POLL_INTERVAL, fallback_poll_interval, random_pause, retry_delay};
 
 /// Resources of which each caller wants one, and the search among them.
 pub(super) struct Pool {
@@ -163,7 +163,13 @@ impl Pool {
     /// makes up for reports that are lost.
     fn on_tick(&self, runtime: &impl Runtime, watched: usize, scanned_at: &mut Instant) {
         let has_unwatched = watched < self.key.resources().len();
-        let interval = fallback_poll_interval(self.retry_delay);
+
+        // A scan skips the line, so managers that are behind others scan more rarely still.
+        let interval = if self.search.read(Search::is_behind) {
+            BEHIND_POLL_INTERVAL
+        } else {
+            fallback_poll_interval(self.retry_delay)
+        };
         let scans = has_unwatched || runtime.now().saturating_since(*scanned_at) >= interval;
 
         if scans {
