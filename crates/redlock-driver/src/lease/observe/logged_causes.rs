@@ -112,7 +112,8 @@ impl CauseClass {
     }
 
     fn of(cause: &Cause) -> Self {
-        let (kind, problem) = (cause.kind(), cause.problem());
+        let kind = cause.kind();
+        let problem = cause.problem();
         if let Some(code) = cause.code() {
             return Self::Error(code.into(), problem);
         }
