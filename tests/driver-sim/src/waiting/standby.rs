@@ -170,8 +170,10 @@ fn search_among_many_resources_is_quiet() {
         let any = managers[1].lock_any(names(10));
         let waiting = world.spawn(async move { drop(any.acquire_within(HOUR).await.unwrap()) });
         pause(60_000).await;
+
+        let renewals_of_the_place = 60_000_u64.div_ceil(900);
         assert!(
-            commands(world, 1) < 180,
+            commands(world, 1) < 180 + renewals_of_the_place,
             "{} commands in a minute",
             commands(world, 1)
         );
