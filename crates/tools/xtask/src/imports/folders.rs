@@ -122,8 +122,8 @@ mod tests {
         };
         assert_eq!(import("api/lease.rs", "lease/inner.rs"), 0);
         assert_eq!(import("lease/inner.rs", "api/lease.rs"), 1);
-        assert_eq!(import("conformance/run.rs", "api/lease.rs"), 0);
-        assert_eq!(import("api/lease.rs", "conformance/run.rs"), 1);
+        assert_eq!(import("other/run.rs", "api/lease.rs"), 0);
+        assert_eq!(import("api/lease.rs", "other/run.rs"), 1);
         assert_eq!(import("request/health.rs", "log_target.rs"), 0);
         assert_eq!(import("redis/rules/machine.rs", "redis/rules/outbox.rs"), 0);
         assert_eq!(
