@@ -132,7 +132,7 @@ impl<R: Runtime> Claims<R> {
         for (setting, is_set) in [
             ("restart_guard", config.restart_guard().is_some()),
             ("hold_at_least", config.hold_at_least().is_some()),
-            ("repair", config.repair()),
+            ("repair", config.demands_repair()),
         ] {
             if is_set {
                 return Err(Error::Unsupported { setting });

@@ -35,7 +35,7 @@
 //!
 //! | lease | what the driver must do |
 //! | --- | --- |
-//! | with fencing on several nodes, or by the clock | call [`set_wall_clock`](LeaseMachine::set_wall_clock) before each acquire, and send the [proposal](CommandExtras::proposal) |
+//! | with fencing, unless it has one node and `fencing_by_clock(false)` | call [`set_wall_clock`](LeaseMachine::set_wall_clock) before each acquire, and send the [proposal](CommandExtras::proposal) |
 //! | on [several resources](LeaseSpec::for_resources) | send all [keys](CommandExtras::resources), with the scripts for several keys, and pass arrays on as [`Reply::Array`] |
 //! | with [`hold_at_least`](ConfigBuilder::hold_at_least) | if a command is a [`delayed_release`](LeaseMachine::delayed_release), send [`script::DELAYED_RELEASE`] in place of its intent |
 //! | with [`restart_guard`](ConfigBuilder::restart_guard) | read the server's uptime on each new connection, and ask a [`Quarantine`] before each command |
@@ -101,6 +101,8 @@ pub use command::{
     Command, CommandExtras, DelayedRelease, Fault, Intent, Reply, ServerError, Vote, interpret,
     script,
 };
+#[doc(hidden)]
+pub use config::Store;
 pub use config::{Config, ConfigBuilder, ConfigError, DriftFactor, Renewal, Ttl};
 pub use error::{
     AlreadyHeld, Error, ExtendError, FencingUnsupported, HolderUnknown, LockLost, LossReason,

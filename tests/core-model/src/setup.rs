@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock_core::{Config, Instant, LeaseMachine, LeaseSpec, Patience, Token};
+use redlock_core::{Config, Instant, LeaseMachine, LeaseSpec, Patience, Renewal, Token};
 
 use crate::coverage::Coverage;
 
@@ -217,7 +217,9 @@ impl Setup {
             .attempts(plan.attempts.into())
             // A delay of 0 becomes a pause of a millisecond without jitter: the next attempt is due at the next tick.
             .retry_delay(ticks(plan.pause))
+            .auto_renew(Renewal::Off)
             .repair(plan.repairs)
+            .fencing_by_clock(false)
             .drift_factor(0.0);
         if let Some(interval) = plan.renewal {
             config = config.auto_renew(ticks(interval));

@@ -21,11 +21,11 @@ pub struct ConfigBuilder {
     renew_attempts: Option<u32>,
     max_hold: Option<Duration>,
     hold_at_least: Option<Duration>,
-    repair: bool,
+    repair: Option<bool>,
     restart_guard: Option<Duration>,
     replicas: u32,
     wake_on_release: bool,
-    fencing_by_clock: bool,
+    fencing_by_clock: Option<bool>,
 }
 
 /// A drift factor: from the user, or from settings that have been checked.
@@ -37,8 +37,8 @@ enum Drift {
 
 impl Config {
     /// Starts from the defaults: ttl 30 s, 3 attempts, 200 ms between them, drift factor 0.01,
-    /// operation timeout `min(ttl / 5, 500 ms)` or on etcd `min(ttl / 5, 2 s)`, no automatic
-    /// renewal.
+    /// operation timeout `min(ttl / 5, 500 ms)` or on etcd `min(ttl / 5, 2 s)`, a renewal after
+    /// each third of the ttl.
     pub fn builder() -> ConfigBuilder {
         ConfigBuilder::default()
     }
@@ -90,9 +90,12 @@ impl ConfigBuilder {
         self
     }
 
-    /// Renews a held lease automatically: at an interval, if this is a duration, or as [`Renewal`]
-    /// says. Off by default. The interval is at least 1 ms, and less than the ttl minus its drift.
-    /// To leave time for a second try, keep it three operation timeouts below that.
+    /// Sets when a held lease is renewed: at an interval, if this is a duration, or as [`Renewal`]
+    /// says. The default is after each third of the ttl. With [`Renewal::Off`], a lease ends with
+    /// its ttl.
+    ///
+    /// An interval is at least 1 ms, and less than the ttl minus its drift. To leave time for a
+    /// second try, keep it three operation timeouts below that.
     ///
     /// The runtime that runs your work also sends the renewals. Work that computes for long without
     /// an `.await` needs a thread of its own, or the lease is lost. Move the lease to that thread,
@@ -103,7 +106,7 @@ impl ConfigBuilder {
     }
 
     /// Gives up the lease after this many failed renewals in a row, at least 1. By default, renewal
-    /// is tried while the lease is valid. Has no effect without [`auto_renew`](Self::auto_renew).
+    /// is tried while the lease is valid. Has no effect with [`Renewal::Off`].
     pub const fn renew_attempts(mut self, attempts: u32) -> Self {
         self.renew_attempts = Some(attempts);
         self
@@ -141,13 +144,10 @@ impl ConfigBuilder {
     }
 
     /// Lets an automatic renewal store the token again at nodes that have lost it, for example
-    /// because they restarted without data. A repair never counts towards the quorum. Off by
-    /// default.
-    ///
-    /// It does not make such a restart safe, because the node may have voted for another client
-    /// before the repair.
+    /// because they were down at the acquire. On by default. A repair never counts towards the
+    /// quorum of its renewal, and has no effect on a single node.
     pub const fn repair(mut self, repair: bool) -> Self {
-        self.repair = repair;
+        self.repair = Some(repair);
         self
     }
 
@@ -203,21 +203,23 @@ impl ConfigBuilder {
     }
 
     /// Makes the fencing tokens of one logical Redis at least as large as the clock, in
-    /// microseconds since 1970. Off by default: then the tokens are 1, 2, 3 and so on. On several
-    /// independent nodes tokens always follow the clock.
+    /// microseconds since 1970. On by default. With `false`, the tokens are 1, 2, 3 and so on. On
+    /// several independent nodes tokens always follow the clock.
     ///
-    /// With it, tokens go on growing after a failover to a replica that is behind, or from a
-    /// restored backup. Without it, such a server gives old tokens again. Acquisitions are in order
-    /// if they lie further apart than twice the error of the clients' clocks.
+    /// With it, tokens go on growing after a restart without data, after a failover to a replica
+    /// that is behind, or from a restored backup. Without it, such a server gives old tokens again.
+    /// Acquisitions are in order if they lie further apart than twice the error of the clients'
+    /// clocks.
     ///
-    /// It can be turned on at any time. After that, tokens stay large, so whatever stores them
-    /// needs 64 bits.
+    /// Such tokens have 16 digits, so whatever stores them needs 64 bits. A counter stays that large
+    /// if the setting is turned off again.
     ///
-    /// On etcd, each lock with it is refused ([`FencingUnsupported`](crate::FencingUnsupported)).
-    /// With another transport that cannot propose numbers, a lock with a fencing key is refused,
-    /// and a lock without one has no fencing token.
+    /// The default does not apply on etcd, or with another transport that cannot propose numbers.
+    /// If you set `true` there, etcd refuses each lock
+    /// ([`FencingUnsupported`](crate::FencingUnsupported)). Another transport refuses a lock with a
+    /// fencing key, and a lock without one has no fencing token.
     pub const fn fencing_by_clock(mut self, by_clock: bool) -> Self {
-        self.fencing_by_clock = by_clock;
+        self.fencing_by_clock = Some(by_clock);
         self
     }
 
@@ -280,7 +282,7 @@ impl ConfigBuilder {
             replicas: self.replicas,
             wake_on_release: self.wake_on_release,
             fencing_by_clock: self.fencing_by_clock,
-            store: Store::Other,
+            store: Store::Redis,
         })
     }
 }
@@ -345,7 +347,9 @@ mod tests {
         assert_eq!(config.retry_delay(), ms(200));
         assert_eq!(config.drift(), DriftFactor::DEFAULT);
         assert_eq!(config.operation_timeout(), ms(500));
-        assert_eq!(config.renew_interval(config.ttl()), None);
+        assert_eq!(config.renew_interval(config.ttl()), Some(ms(10_000)));
+        assert!(config.repair());
+        assert!(config.fencing_by_clock());
     }
 
     #[test]
@@ -441,10 +445,10 @@ mod tests {
             .renew_attempts(2)
             .max_hold(ms(9_999))
             .hold_at_least(ms(5_000))
-            .repair(true)
+            .repair(false)
             .restart_guard(ms(60_000))
             .wake_on_release(false)
-            .fencing_by_clock(true)
+            .fencing_by_clock(false)
             .build()
             .unwrap();
         assert_eq!(config.to_builder().build().unwrap(), config);

@@ -9,5 +9,5 @@ mod ttl;
 pub use builder::ConfigBuilder;
 pub use drift::DriftFactor;
 pub use error::ConfigError;
-pub use settings::{Config, Renewal};
+pub use settings::{Config, Renewal, Store};
 pub use ttl::Ttl;

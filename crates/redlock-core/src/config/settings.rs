@@ -18,8 +18,8 @@ const DEFAULT_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The settings of a lease: its ttl, its renewal, and how long an acquire tries.
 ///
-/// `Config::default()` has a ttl of 30 s, three attempts, and no renewal. To change that, begin
-/// with [`Config::builder`]. The methods of [`ConfigBuilder`](crate::ConfigBuilder) explain each
+/// `Config::default()` has a ttl of 30 s, three attempts, and automatic renewal. To change that,
+/// begin with [`Config::builder`]. The methods of [`ConfigBuilder`](crate::ConfigBuilder) explain each
 /// setting. Its `build` refuses invalid ones, so a `Config` always works.
 ///
 /// ```
@@ -43,20 +43,26 @@ pub struct Config {
     pub(super) renew_attempts: Option<NonZeroU32>,
     pub(super) max_hold: Option<Duration>,
     pub(super) hold_at_least: Option<Duration>,
-    pub(super) repair: bool,
+    pub(super) repair: Option<bool>,
     pub(super) restart_guard: Option<Duration>,
     pub(super) replicas: u32,
     pub(super) wake_on_release: bool,
-    pub(super) fencing_by_clock: bool,
+    pub(super) fencing_by_clock: Option<bool>,
     pub(super) store: Store,
 }
 
-/// Decides the default of `operation_timeout`. It follows from the nodes and is no setting, so all
-/// its values are equal: a manager's `Config` equals the one that it was given.
+/// The kind of nodes, which decides the defaults of `operation_timeout` and `fencing_by_clock`. It
+/// is no setting, so all its values are equal: a manager's `Config` equals the one that it was
+/// given. For the driver, and not part of the API.
 #[derive(Clone, Copy, Debug, Eq)]
-pub(super) enum Store {
+#[non_exhaustive]
+pub enum Store {
+    /// Nodes that take the fencing numbers that a client proposes.
+    Redis,
+    /// An etcd cluster is among the nodes.
     Etcd,
-    Other,
+    /// A transport that chooses its fencing numbers by itself is among the nodes.
+    WithoutProposals,
 }
 
 impl PartialEq for Store {
@@ -76,10 +82,10 @@ impl Hash for Store {
 pub enum Renewal {
     /// The lease ends with its ttl unless it is extended. If its acquire has waited beyond the
     /// operation timeout, one renewal makes up for that wait.
-    #[default]
     Off,
     /// After each third of the ttl. That leaves almost two thirds of it to repeat a renewal that
     /// has failed.
+    #[default]
     ThirdOfTtl,
     /// At this interval. It must be shorter than the ttl minus its drift.
     Every(Duration),
@@ -129,22 +135,17 @@ impl Config {
 
         let max = match self.store {
             Store::Etcd => MAX_DEFAULT_ON_ETCD,
-            Store::Other => MAX_DEFAULT,
+            Store::Redis | Store::WithoutProposals => MAX_DEFAULT,
         };
         self.operation_timeout
             .unwrap_or_else(|| (self.ttl.as_duration() / 5).clamp(MIN, max))
     }
 
-    /// Chooses between the defaults for etcd and those for other nodes. For the driver, and not
-    /// part of the API.
+    /// Chooses the defaults for this kind of nodes. For the driver, and not part of the API.
     #[doc(hidden)]
     #[must_use]
-    pub const fn for_etcd(mut self, is_for_etcd: bool) -> Self {
-        self.store = if is_for_etcd {
-            Store::Etcd
-        } else {
-            Store::Other
-        };
+    pub const fn for_store(mut self, store: Store) -> Self {
+        self.store = store;
         self
     }
 
@@ -194,7 +195,14 @@ impl Config {
     /// Whether a renewal stores the token again at nodes that have lost it.
     #[must_use]
     pub const fn repair(&self) -> bool {
-        self.repair
+        !matches!(self.repair, Some(false))
+    }
+
+    /// Whether the user has set `repair(true)`. For `redlock-claims`, and not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn demands_repair(&self) -> bool {
+        matches!(self.repair, Some(true))
     }
 
     /// Returns for how long a server gives no votes after its start, or `None` if its start does
@@ -222,7 +230,10 @@ impl Config {
     /// [`ConfigBuilder::fencing_by_clock`](crate::ConfigBuilder::fencing_by_clock).
     #[must_use]
     pub const fn fencing_by_clock(&self) -> bool {
-        self.fencing_by_clock
+        match self.fencing_by_clock {
+            Some(by_clock) => by_clock,
+            None => matches!(self.store, Store::Redis),
+        }
     }
 
     /// Checks a ttl: at least 1 ms must be left after the drift, and the key must not live longer
@@ -254,16 +265,16 @@ impl Default for Config {
             retry_delay: DEFAULT_RETRY_DELAY,
             drift: DriftFactor::DEFAULT,
             operation_timeout: None,
-            renewal: Renewal::Off,
+            renewal: Renewal::default(),
             renew_attempts: None,
             max_hold: None,
             hold_at_least: None,
-            repair: false,
+            repair: None,
             restart_guard: None,
             replicas: 0,
             wake_on_release: true,
-            fencing_by_clock: false,
-            store: Store::Other,
+            fencing_by_clock: None,
+            store: Store::Redis,
         }
     }
 }

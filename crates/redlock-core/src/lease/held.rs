@@ -152,6 +152,7 @@ impl LeaseMachine {
             ..self.broadcast()
         };
         self.round.begin(operation, self.now, extension.deadline);
+        self.nodes.iter_mut().for_each(NodeState::on_next_round);
 
         if repair && self.nodes.iter().any(NodeState::needs_repair) {
             // A broadcast goes to the nodes `next..end`. Here each node gets its own, so that a
@@ -192,6 +193,7 @@ impl LeaseMachine {
                 ..extension
             };
             node.on_repair_sent(self.outbox.push_commands(repair));
+            self.extensions.on_repair_sent(id);
         }
     }
 

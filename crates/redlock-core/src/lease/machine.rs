@@ -373,6 +373,7 @@ impl LeaseMachine {
             Phase::Held(_) => {
                 machine.end_extension(ExtendError::NotHeld(NotHeld));
                 for node in &mut machine.nodes {
+                    node.on_next_round();
                     node.release_view = ReleaseView::from(&*node);
                 }
 

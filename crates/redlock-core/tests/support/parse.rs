@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use redlock_core::{
     Cause, CauseKind, CommandId, Config, Fault, Instant, LeaseMachine, LeaseSpec, NodeId, Patience,
-    Token,
+    Renewal, Token,
 };
 
 use super::render::Renderer;
@@ -67,7 +67,12 @@ impl Default for Settings {
             several_resources: false,
             keeps_attempts_open: false,
             seed: 1,
-            config: Config::builder().ttl(Duration::from_secs(10)),
+            // Each transcript names the automatic steps that it shows.
+            config: Config::builder()
+                .ttl(Duration::from_secs(10))
+                .auto_renew(Renewal::Off)
+                .repair(false)
+                .fencing_by_clock(false),
         }
     }
 }
@@ -110,9 +115,7 @@ pub(crate) fn settings(line: &str, into: &mut Settings) -> Result<(), String> {
             "retry_delay" => config.retry_delay(span(value)?),
             "drift" => config.drift_factor(value.parse().map_err(|_| format!("drift {value}?"))?),
             "operation_timeout" => config.operation_timeout(span(value)?),
-            "auto_renew" if value.is_empty() => {
-                config.auto_renew(redlock_core::Renewal::ThirdOfTtl)
-            }
+            "auto_renew" if value.is_empty() => config.auto_renew(Renewal::ThirdOfTtl),
             "auto_renew" => config.auto_renew(span(value)?),
             "renew_attempts" => config.renew_attempts(number(value)?),
             "max_hold" => config.max_hold(span(value)?),

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
-use redlock_core::{Cause, CauseKind, Fault, Instant, Problem, Reply, printable};
+use redlock_core::{Cause, CauseKind, Fault, Instant, Problem, Reply, Store, printable};
 
 use self::abilities::Abilities;
 pub(crate) use self::backend::SendAsScript;
@@ -320,6 +320,20 @@ impl Node {
             .check()
             .await
     }
+}
+
+/// Returns the kind of these nodes, which decides some defaults of their leases.
+pub(crate) fn store_of(nodes: &[Node]) -> Store {
+    let mut store = Store::Redis;
+    for abilities in nodes.iter().map(Node::abilities) {
+        if abilities.is_etcd {
+            return Store::Etcd;
+        }
+        if !abilities.supports_extras || abilities.always_fences {
+            store = Store::WithoutProposals;
+        }
+    }
+    store
 }
 
 impl fmt::Debug for Node {

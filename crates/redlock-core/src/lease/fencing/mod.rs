@@ -30,8 +30,8 @@ impl LeaseMachine {
 
     /// Returns what this command needs besides its fields.
     ///
-    /// It proposes a number if it is an [`Intent::FencedAcquire`] on several nodes, or
-    /// [`ConfigBuilder::fencing_by_clock`](crate::ConfigBuilder::fencing_by_clock) is set. A
+    /// It proposes a number if it is an [`Intent::FencedAcquire`] on several nodes, or with
+    /// [`fencing_by_clock`](crate::ConfigBuilder::fencing_by_clock), which is the default. A
     /// command of an attempt that is over proposes 0, which is the next number of the node: its
     /// reply cannot count any more. On one node an acquire of several resources proposes 0 too.
     #[must_use]
@@ -168,7 +168,8 @@ mod tests {
 
     #[test]
     fn other_leases_propose_nothing() {
-        let spec = LeaseSpec::new("lock", ["a".into()], Config::default()).unwrap();
+        let config = Config::builder().fencing_by_clock(false).build().unwrap();
+        let spec = LeaseSpec::new("lock", ["a".into()], config).unwrap();
         for spec in [spec.clone(), spec.with_fencing("fence").unwrap()] {
             let mut machine = LeaseMachine::new(spec, Token::from_bytes([7; Token::LEN]), 1);
             let unchanged = machine.clone();

@@ -28,6 +28,8 @@ pub(crate) struct Extension {
     pub(crate) node: NodeId,
     /// An extension that was sent later to this node has already been answered with yes.
     pub(crate) answered_out_of_order: bool,
+    /// A repair was sent to this node after it.
+    pub(crate) precedes_repair: bool,
 }
 
 impl Extensions {
@@ -77,7 +79,15 @@ impl Extensions {
             guaranteed_ttl,
             node,
             answered_out_of_order: false,
+            precedes_repair: false,
         });
+    }
+
+    /// Notes that a repair was sent to `node`, behind its pending extensions.
+    pub(crate) fn on_repair_sent(&mut self, node: NodeId) {
+        for extension in self.pending.iter_mut().filter(|it| it.node == node) {
+            extension.precedes_repair = true;
+        }
     }
 
     /// Returns the position of the extension with this id.

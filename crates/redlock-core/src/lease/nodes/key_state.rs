@@ -30,3 +30,15 @@ pub(crate) enum PendingWrite {
     /// An acquire that will never get a reply.
     Unknown,
 }
+
+/// Whether the last repair at a node may have stored our key, which was not reported missing since.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum LastRepair {
+    /// There was none, it has failed, or its key is gone again.
+    NotStored,
+    /// The node lacked our key when the current round began. If others lack it too, another client
+    /// may have had a majority, so this repair must not keep the lease from being lost.
+    OfThisRound,
+    /// The node may have had our key when the current round began.
+    OfEarlierRound,
+}

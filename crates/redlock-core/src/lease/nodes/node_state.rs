@@ -4,7 +4,7 @@
 //! lease again at a node that lacks it.
 
 use super::extensions::{Extension, Extensions};
-use super::key_state::{KeyState, NO_COMMAND, PendingWrite};
+use super::key_state::{KeyState, LastRepair, NO_COMMAND, PendingWrite};
 use super::release_view::ReleaseView;
 use super::vote_state::VoteState;
 use crate::cause::CauseKind;
@@ -26,6 +26,7 @@ pub(crate) struct NodeState {
     key: KeyState,
     /// `pending_id` is a repair.
     repairing: bool,
+    last_repair: LastRepair,
     /// The node has reported our key missing. A late yes to the acquire does not change this,
     /// because it is unknown which of the two was executed first.
     reported_missing: bool,
@@ -47,6 +48,7 @@ impl NodeState {
             shortest_uncertain_ttl: None,
             key: KeyState::Absent,
             repairing: false,
+            last_repair: LastRepair::NotStored,
             reported_missing: false,
             may_be_stored_again: false,
             hinted: false,
@@ -61,6 +63,7 @@ impl NodeState {
         self.shortest_uncertain_ttl = None;
         self.key = KeyState::Absent;
         self.repairing = false;
+        self.last_repair = LastRepair::NotStored;
         self.reported_missing = false;
         self.may_be_stored_again = false;
         self.hinted = false;
@@ -78,9 +81,17 @@ impl NodeState {
     }
 
     /// Whether the node may hold our key: it granted the key or this is unknown, and it has not
-    /// reported it missing.
+    /// reported it missing. Or the repair of an earlier round may have stored it.
     pub(crate) fn may_hold(&self) -> bool {
-        self.key != KeyState::Absent && !self.reported_missing
+        let may_have_kept = self.key != KeyState::Absent && !self.reported_missing;
+        may_have_kept || self.last_repair == LastRepair::OfEarlierRound
+    }
+
+    /// Lets the last repair count, because another round begins.
+    pub(crate) fn on_next_round(&mut self) {
+        if self.last_repair == LastRepair::OfThisRound {
+            self.last_repair = LastRepair::OfEarlierRound;
+        }
     }
 
     /// Returns which command may still put our key there.
@@ -134,9 +145,9 @@ impl NodeState {
         self.key = KeyState::Requested;
     }
 
-    /// Records that a repair was sent. The node counts as a holder again when an extension finds
-    /// the key.
+    /// Records that a repair was sent. The node counts as a holder again from the next round on.
     pub(crate) fn on_repair_sent(&mut self, id: CommandId) {
+        self.last_repair = LastRepair::OfThisRound;
         self.reported_missing = true;
         self.repairing = true;
         self.pending_id = id;
@@ -146,6 +157,10 @@ impl NodeState {
     pub(crate) fn on_acquire_reply(&mut self, vote: &Vote) {
         let repair = core::mem::take(&mut self.repairing);
         self.pending_id = NO_COMMAND;
+
+        if matches!(vote, Vote::No | Vote::Fault(Fault::NotExecuted(_))) {
+            self.last_repair = LastRepair::NotStored;
+        }
         self.key = match vote {
             // Sending a repair sets `reported_missing`, so the flag says nothing against its yes.
             Vote::Yes(_) if repair || !self.reported_missing => KeyState::Granted,
@@ -189,7 +204,12 @@ impl NodeState {
                     self.pending_id = NO_COMMAND;
                 }
             }
-            Vote::No => self.reported_missing |= !extension.answered_out_of_order,
+            // The key may have been stored after this extension was executed.
+            Vote::No if extension.answered_out_of_order || extension.precedes_repair => {}
+            Vote::No => {
+                self.reported_missing = true;
+                self.last_repair = LastRepair::NotStored;
+            }
             // Only the confirmation of replicas is missing. The primary has executed the extension,
             // and replicas keep its order, so it cannot shorten the ttl of a later one.
             Vote::Fault(fault) if fault.cause().kind() == CauseKind::NotReplicated => {}

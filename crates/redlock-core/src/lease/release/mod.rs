@@ -182,10 +182,11 @@ impl LeaseMachine {
 impl From<&NodeState> for ReleaseView {
     fn from(node: &NodeState) -> Self {
         let before = match node.key() {
-            KeyState::Absent => KeyBefore::Absent,
+            KeyState::Absent if !node.may_hold() => KeyBefore::Absent,
             _ if !node.may_hold() => KeyBefore::Missing,
-            KeyState::Granted => KeyBefore::Granted,
-            KeyState::Requested | KeyState::Unknown => KeyBefore::Unknown,
+            KeyState::Granted if node.pending_write() != PendingWrite::Repair => KeyBefore::Granted,
+            // The acquire or a repair has no usable reply.
+            _ => KeyBefore::Unknown,
         };
         Self::new(before, node.pending_write()).with_may_be_stored_again(node.may_be_stored_again())
     }

@@ -40,9 +40,9 @@ use crate::wait::AcquireMode;
 /// wait longer, use [`run_within`](crate::Lock::run_within) or
 /// [`acquire_within`](crate::Lock::acquire_within).
 ///
-/// **A lease expires** after its [`ttl`](crate::Lock::ttl), 30 seconds by default, unless you turn
-/// on [`auto_renew`](crate::Lock::auto_renew). The settings start as those of the manager. The
-/// acquire reports an invalid one, before anything is sent.
+/// **A lease renews itself** until it is released or dropped. If its holder crashes, it expires
+/// after its [`ttl`](crate::Lock::ttl), 30 seconds by default. The settings start as those of the
+/// manager. The acquire reports an invalid one, before anything is sent.
 ///
 /// **A lock is not reentrant.** A second acquire competes with the first, even on the same `Lock`
 /// and in the same task, and fails with "locked by another client". If a function needs a lease
@@ -123,10 +123,10 @@ impl<R: Runtime> Lock<R> {
     /// thread:
     ///
     /// ```
-    /// # use redlock_driver::{Lock, Renewal, Runtime};
+    /// # use redlock_driver::{Lock, Runtime};
     /// # fn print_label(_parcel: u8) {}
     /// # async fn example<R: Runtime>(lock: Lock<R>) -> Result<(), Box<dyn std::error::Error>> {
-    /// let lease = lock.auto_renew(Renewal::ThirdOfTtl).acquire().await?;
+    /// let lease = lock.acquire().await?;
     /// // The thread owns the lease, so it stays held if this future is dropped.
     /// let printed = tokio::task::spawn_blocking(move || {
     ///     for parcel in 1..=3 {
@@ -386,8 +386,8 @@ impl<R: Runtime> Lock<R> {
         self.configure(|settings| settings.ttl(ttl))
     }
 
-    /// Renews the lease automatically while it is held. A duration is the interval; [`Renewal`] has
-    /// other choices.
+    /// Sets when the lease is renewed. A duration is the interval. The default is a third of the
+    /// ttl, and with [`Renewal::Off`] the lease ends with its ttl.
     ///
     /// The runtime's threads send the renewals. If work computes for long without an `.await`, no
     /// renewal is sent and the lease is lost. Run such work on a thread that owns the lease: see
@@ -409,12 +409,9 @@ impl<R: Runtime> Lock<R> {
     /// # }
     /// ```
     ///
-    /// Each node has a counter at `key`, which stays when the lease is released. Tokens increase
-    /// only while the counters exist, so every node must persist its counter and never evict it.
-    ///
-    /// On one node the tokens count from 1. On several, and with
-    /// [`fencing_by_clock`](ConfigBuilder::fencing_by_clock), they follow the clock and have 16
-    /// digits.
+    /// Each node has a counter at `key`, which stays when the lease is released. Tokens follow the
+    /// clock and have 16 digits, so they grow even if a node loses its counter. See
+    /// [`fencing_by_clock`](ConfigBuilder::fencing_by_clock).
     ///
     /// For a counter that several resources share, use [`shared_fencing`](Self::shared_fencing).
     pub fn fencing(mut self, key: impl Into<Arc<str>>) -> Self {

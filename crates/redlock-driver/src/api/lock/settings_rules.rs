@@ -6,6 +6,7 @@ use redlock_core::{ConfigError, Error, FencingUnsupported, LeaseSpec};
 
 use super::Lock;
 use super::acquire::Acquirer;
+use crate::node::store_of;
 use crate::redis::cluster::hash_slot;
 use crate::request::NodeSettings;
 use crate::runtime::Runtime;
@@ -16,8 +17,7 @@ impl<R: Runtime> Lock<R> {
     #[inline(never)]
     pub(super) fn build_spec(&self) -> Result<LeaseSpec, Error> {
         let nodes = &self.acquirer.context().nodes;
-        let has_etcd = nodes.iter().any(|node| node.abilities().is_etcd);
-        let config = self.builder.clone().build()?.for_etcd(has_etcd);
+        let config = self.builder.clone().build()?.for_store(store_of(nodes));
         if self.resources().is_empty() {
             let field = "the number of resources";
             return Err(ConfigError::Zero { field }.into());

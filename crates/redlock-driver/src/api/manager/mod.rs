@@ -18,7 +18,7 @@ use crate::api::lock::acquire::Acquirer;
 use crate::api::lock::{IntoResources, Lock};
 use crate::api::locks::AnyLock;
 use crate::lease::{Context, Counters, Stats};
-use crate::node::{IntoNode, Node};
+use crate::node::{IntoNode, Node, store_of};
 use crate::runtime::{OnDrop, Runtime, fork, lock};
 use crate::wait::Lines;
 
@@ -345,7 +345,7 @@ impl<R: Runtime> Manager<R> {
         counters: Counters,
     ) -> Result<Self, ConfigError> {
         let names: Arc<[_]> = nodes.iter().map(|node| Arc::clone(node.name())).collect();
-        let config = config.for_etcd(nodes.iter().any(|node| node.abilities().is_etcd));
+        let config = config.for_store(store_of(&nodes));
         // This checks the settings once. Each lock replaces the placeholder with its own resource.
         let spec = LeaseSpec::new("resource", names, config)?;
         let context = Arc::new(Context::new(runtime, nodes, counters));
