@@ -83,6 +83,7 @@ mod lease;
 mod memory;
 mod quarantine;
 mod quorum;
+mod restart_guard;
 mod settlement;
 mod spec;
 mod text;
@@ -118,6 +119,8 @@ pub use memory::{MemoryNode, Pttl};
 pub use memory::{MemoryScript, ModelCall};
 pub use quarantine::Quarantine;
 pub use quorum::quorum;
+#[doc(hidden)]
+pub use restart_guard::{RestartGuard, RunChange, RunInfo, RunReport};
 pub use settlement::{Settlement, SettlementStep};
 pub use spec::LeaseSpec;
 pub use text::printable;

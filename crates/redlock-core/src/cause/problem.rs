@@ -98,6 +98,8 @@ problems! {
     UnknownRead,
     /// The server does not know another command.
     UnknownCommand ["unknown command"],
+    /// The server has just started. A call waits for the end of the restart guard, and begins again.
+    Starting => "the server has just started",
     /// The restart guard does not know when the server was started.
     UnknownAge,
     /// The cluster announces no host for a member.
@@ -136,10 +138,10 @@ impl Problem {
     /// Returns the cause for a problem that we find ourselves, with its sentence.
     #[must_use]
     pub fn cause(self) -> Cause {
-        let kind = if self == Self::StillConnecting {
-            CauseKind::Timeout
-        } else {
-            CauseKind::Unreachable
+        let kind = match self {
+            Self::StillConnecting => CauseKind::Timeout,
+            Self::Starting => CauseKind::Quarantined,
+            _ => CauseKind::Unreachable,
         };
 
         // The table is in the order of the variants.

@@ -6,7 +6,8 @@ use crate::token::{FencingToken, Token};
 /// our own crates, and not part of the API.
 ///
 /// `Intent` and `Output` cannot grow, because programs match on all of their variants. A machine
-/// has such commands only if its driver has asked for shared fencing or a take-over.
+/// has such commands only if its driver has asked for shared fencing or a take-over, or has
+/// reported a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[expect(
     clippy::exhaustive_enums,
@@ -17,4 +18,7 @@ pub enum Override {
     RaiseCounter(FencingToken),
     /// Acquire the key only if it has this token, which is that of a ticket.
     TakeOver(Token),
+    /// Set the keys of a held lease that a restarted server has forgotten, and raise the fencing
+    /// counter to at least this number.
+    Restore(Option<FencingToken>),
 }

@@ -221,6 +221,40 @@ return number
 "
 );
 
+/// Sets the keys of a held lease again after a restart. `KEYS` locks, `ARGV[1]` token, `ARGV[2]` ttl
+/// in milliseconds. With `ARGV[3]`, the last key is the fencing counter, which is raised to at least
+/// that number.
+///
+/// The reply is `OK`, or nil if a key has another value or none is missing. So a restore that is
+/// executed late changes no key that has been extended since.
+#[doc(hidden)]
+pub const RESTORE: &str = concat!(
+    "\
+local locks, is_missing = ARGV[3] and #KEYS - 1 or #KEYS, false
+for i = 1, locks do
+  local value = redis.pcall('GET', KEYS[i])
+  if value and value ~= ARGV[1] then return false end
+  is_missing = is_missing or not value
+end
+if not is_missing then return false end
+if ARGV[3] then
+",
+    read_counter!(),
+    "\
+if #counter < #number or #counter == #number and counter < number then
+  redis.call('SET', fence, number)
+end
+end
+for i = 1, locks do redis.call('SET', KEYS[i], ARGV[1], 'PX', ARGV[2]) end
+return redis.status_reply('OK')
+"
+);
+
+/// Does nothing. Its presence in the script cache is the mark of a
+/// [`RestartGuard`](crate::RestartGuard). All versions must have the same text.
+#[doc(hidden)]
+pub const MARK: &str = "return 'redlock: open'";
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -151,21 +151,25 @@ impl ConfigBuilder {
         self
     }
 
-    /// Ignores a node for acquires if its server was started less than this long ago, because it
-    /// may have forgotten leases that it granted. Releases and extensions are still sent to it. Off
-    /// by default.
+    /// Sets for how long a server that has just started grants no leases, because it may have
+    /// forgotten those that it granted.
     ///
-    /// The guard must be at least the ttl plus its drift, for the longest ttl that *any* client of
-    /// the nodes uses. Only the ttl of this configuration can be checked. All clients must set the
-    /// guard. It costs availability: after each restart, planned ones included, the node is missing
-    /// for this time.
+    /// | guard | effect |
+    /// | --- | --- |
+    /// | the default | A server grants nothing for 2 s, and holders set their keys again in that time. Acquiring calls wait, and their own time begins afterwards. |
+    /// | `Duration::ZERO` | No guard, and no key is set again. For tests that start their own Redis. |
+    /// | at least the ttl plus its drift | As the default, and acquires fail while the server's uptime is below the guard. That also covers a holder that is cut off during the restart. |
     ///
-    /// The guard is not checked against [`hold_at_least`](Self::hold_at_least). A restart without
-    /// data can end a span that is longer than the guard.
+    /// The default applies to the connections that the library opens to Redis itself. It does not
+    /// apply to a proxy that keeps its connections through the restart.
     ///
-    /// This is a setting of the manager, not of one lock. The Redis user needs the permission for
-    /// `INFO`. The library must have opened the node's connections itself. Otherwise it cannot
-    /// notice a restart, and creating the manager fails.
+    /// A long guard must cover the longest ttl that *any* client of the nodes uses, and all clients
+    /// must set it. Only the ttl of this configuration can be checked, and not
+    /// [`hold_at_least`](Self::hold_at_least). After each restart, planned ones included, the node is
+    /// missing for that time. The Redis user needs the permission for `INFO`, and the library must
+    /// open the node's connections itself, or creating the manager fails.
+    ///
+    /// This is a setting of the manager, not of one lock.
     pub const fn restart_guard(mut self, guard: Duration) -> Self {
         self.restart_guard = Some(guard);
         self
@@ -249,7 +253,8 @@ impl ConfigBuilder {
         }
 
         // A restarted node must not vote until every key that it has lost would have expired.
-        at_least(guard_for(drift, ttl), "restart_guard", self.restart_guard)?;
+        let long_guard = self.restart_guard.filter(|guard| !guard.is_zero());
+        at_least(guard_for(drift, ttl), "restart_guard", long_guard)?;
 
         // A renewal must be due while the lease is still valid.
         if let Renewal::Every(interval) = self.renewal {

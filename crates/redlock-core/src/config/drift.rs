@@ -113,9 +113,15 @@ impl DriftFactor {
     /// Returns the shortest ttl that leaves at least 1 ms after the drift.
     #[must_use]
     pub fn smallest_ttl(self) -> Duration {
-        // ttl - ceil(ttl * n / d) = floor(ttl * (d - n) / d) must reach MIN_DRIFT_MS + 1.
+        self.shortest_ttl_for(Duration::from_millis(1))
+    }
+
+    /// Returns the shortest ttl that leaves at least `validity` after the drift.
+    pub(crate) fn shortest_ttl_for(self, validity: Duration) -> Duration {
+        // ttl - ceil(ttl * n / d) = floor(ttl * (d - n) / d) must reach MIN_DRIFT_MS + validity.
         let kept = u128::from(self.denominator - self.numerator);
-        let wanted = u128::from(MIN_DRIFT_MS + 1) * u128::from(self.denominator);
+        let needed = u128::from(MIN_DRIFT_MS) + validity.as_nanos().div_ceil(1_000_000);
+        let wanted = needed.saturating_mul(u128::from(self.denominator));
         let millis = wanted.div_ceil(kept);
         u64::try_from(millis).map_or(Duration::MAX, Duration::from_millis)
     }

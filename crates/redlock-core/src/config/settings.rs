@@ -205,11 +205,23 @@ impl Config {
         matches!(self.repair, Some(true))
     }
 
-    /// Returns for how long a server gives no votes after its start, or `None` if its start does
-    /// not matter. See [`ConfigBuilder::restart_guard`](crate::ConfigBuilder::restart_guard).
+    /// Returns the long restart guard: the uptime below which a server gives no votes. `None` for the
+    /// default and for zero. See [`ConfigBuilder::restart_guard`](crate::ConfigBuilder::restart_guard).
     #[must_use]
     pub const fn restart_guard(&self) -> Option<Duration> {
-        self.restart_guard
+        if self.restores_leases() {
+            self.restart_guard
+        } else {
+            None
+        }
+    }
+
+    /// Whether a server that has just started gets the short guard, in which holders restore their
+    /// keys. For the driver, and not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn restores_leases(&self) -> bool {
+        !matches!(self.restart_guard, Some(Duration::ZERO))
     }
 
     /// Returns how many replicas must confirm a write. The driver carries this out, not the
@@ -243,7 +255,7 @@ impl Config {
     /// [`ConfigError::TooShort`] or [`ConfigError::TooLong`], with the bound.
     pub fn check_ttl(&self, ttl: Duration) -> Result<Ttl, ConfigError> {
         let checked = check_ttl(self.drift, ttl)?;
-        match self.restart_guard {
+        match self.restart_guard() {
             Some(guard) if guard < guard_for(self.drift, checked) => {
                 let max = self.drift.longest_ttl_within(guard);
                 Err(ConfigError::TooLong {

@@ -88,6 +88,11 @@ pub enum Error {
     /// Too few nodes replied to tell who holds a resource.
     #[error(transparent)]
     HolderUnknown(#[from] HolderUnknown),
+    /// An acquire needs a server that has just started. The driver waits and begins again, so no
+    /// user gets this. Not part of the API.
+    #[doc(hidden)]
+    #[error(transparent)]
+    Starting(NotAcquired),
 }
 
 impl Error {
@@ -153,6 +158,14 @@ pub struct NotAcquired {
 }
 
 impl NotAcquired {
+    /// Whether the acquire has ended early, because it needs servers that have just started. For our
+    /// own crates, and not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaits_restart_guard(&self) -> bool {
+        self.reason != NotAcquiredReason::Cancelled && self.quorum.awaits_restart_guard()
+    }
+
     /// Whether another client has the resource, by the last replies of the nodes. This is the usual
     /// result of contention.
     ///

@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use thiserror::Error;
 
-use crate::cause::{Cause, CauseKind, Party};
+use crate::cause::{Cause, CauseKind, Party, Problem};
 use crate::command::Fault;
 use crate::id::NodeId;
 use crate::text::{printable, server_at, with_address};
@@ -145,6 +145,26 @@ impl QuorumError {
         } else {
             Obstacle::Mixed
         }
+    }
+
+    /// Whether a quorum needs nodes that have just started, and can be had with them.
+    pub(crate) fn awaits_restart_guard(&self) -> bool {
+        let mut starting = 0;
+        let mut refusing = 0;
+        let mut usable = 0;
+        for report in &self.nodes {
+            match &report.outcome {
+                Outcome::Fault(fault) if fault.cause().problem() == Problem::Starting => {
+                    starting += 1;
+                }
+                Outcome::No => refusing += 1,
+                Outcome::Yes | Outcome::NotAwaited => usable += 1,
+                Outcome::Fault(_) | Outcome::Silent { .. } => {}
+            }
+        }
+
+        let others_are_quorum = usable + refusing >= self.required;
+        !others_are_quorum && usable + refusing + starting >= self.required
     }
 
     /// Whether the nodes without a lasting problem are a quorum.

@@ -18,7 +18,8 @@ use core::time::Duration;
 use super::nodes::{Grant, LateRenewals, NodeState, Verdict, VoteState, quorum_ttl};
 use super::outbox::Broadcast;
 use super::phase::{Held, MIN_PAUSE, Phase};
-use crate::command::{Kind, Vote};
+use crate::cause::{Cause, CauseKind};
+use crate::command::{Fault, Kind, Vote};
 use crate::config::{Renewal, Ttl};
 use crate::error::{ExtendError, LockLost, LossReason, Operation, QuorumError};
 use crate::id::{CommandId, NodeId};
@@ -45,6 +46,7 @@ impl LeaseMachine {
             late_renewals: LateRenewals::default(),
             queued: None,
             prepares_hand_over: false,
+            recovery: None,
         };
         // `max_hold` may end the lease before its validity does.
         let valid_until = held.end();
@@ -103,6 +105,8 @@ impl LeaseMachine {
         if self.round.live {
             self.decide_extension();
         }
+        self.recovery_timeout();
+
         if let Phase::Held(held) = &mut self.phase
             && !self.round.live
             && let Some(due) = held.renew_at.take_if(|due| self.now >= *due)
@@ -211,6 +215,21 @@ impl LeaseMachine {
         let resumes_repairs = self.spec.config().repair() && matches!(vote, Vote::No);
 
         if let Some(node) = self.nodes.get_mut(extension.node.index()) {
+            if vote == Vote::No && node.may_restore(&extension) {
+                self.count_late_vote(id, &VoteState::No);
+                return self.restore(extension.node);
+            }
+
+            // The key may be from a restore that will turn out to have no proof.
+            let vote = match vote {
+                Vote::Yes(_) | Vote::No if node.is_restoring() => {
+                    let cause =
+                        Cause::described(CauseKind::NotCounted, "its key is being restored");
+                    Vote::Fault(Fault::Unknown(cause))
+                }
+                vote => vote,
+            };
+
             node.on_extension_reply(&extension, &vote);
             if resumes_repairs {
                 node.resume_repairs();

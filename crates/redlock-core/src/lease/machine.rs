@@ -266,7 +266,11 @@ impl LeaseMachine {
         if let Some(index) = self.nodes.iter().position(|node| node.awaits_acquire(id)) {
             let repair = self.nodes[index].pending_write() == PendingWrite::Repair;
             let vote = self.interpret_acquire(repair, reply);
-            self.on_acquire_reply(index, id, vote);
+            if self.nodes[index].is_restoring() {
+                self.on_restore_reply(index, id, vote);
+            } else {
+                self.on_acquire_reply(index, id, vote);
+            }
         } else if let Some(position) = self.extensions.find(id) {
             let vote = interpret_kind(Kind::CompareAndPexpire, reply);
             self.on_extension_reply(position, id, vote);
@@ -372,6 +376,7 @@ impl LeaseMachine {
         self.input(now, |machine| match machine.phase {
             Phase::Held(_) => {
                 machine.end_extension(ExtendError::NotHeld(NotHeld));
+                machine.give_up_restores();
                 for node in &mut machine.nodes {
                     node.on_next_round();
                     node.release_view = ReleaseView::from(&*node);

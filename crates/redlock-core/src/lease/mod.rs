@@ -13,6 +13,7 @@ mod output;
 mod overrides;
 mod phase;
 mod release;
+mod restore;
 mod timers;
 
 pub use machine::{LeaseMachine, LeaseState};

@@ -10,7 +10,7 @@ use super::server::Server;
 use crate::command::{Intent, Override, Reply, ServerError};
 
 impl Server<'_> {
-    /// Runs `RAISE_COUNTER`, `TAKE_OVER` or `FENCED_TAKE_OVER`.
+    /// Runs `RAISE_COUNTER`, `TAKE_OVER`, `FENCED_TAKE_OVER` or `RESTORE`.
     pub(super) fn execute_override(
         &mut self,
         keys: &[Arc<str>],
@@ -62,6 +62,33 @@ impl Server<'_> {
                 };
                 self.psetex(key, *token, *ttl)?;
                 Ok(reply)
+            }
+
+            // Sets all keys, if one is missing and none has another value.
+            (
+                Override::Restore(number),
+                Intent::SetNxPx { token, ttl } | Intent::FencedAcquire { token, ttl, .. },
+                _,
+            ) => {
+                let missing = keys.iter().filter(|key| self.value(key).is_none()).count();
+                let ours = keys.iter().filter(|key| self.holds(key, *token)).count();
+                if missing == 0 || missing + ours < keys.len() {
+                    return Ok(Reply::Nil);
+                }
+
+                if let (Some(number), Intent::FencedAcquire { fence, .. }) = (number, intent) {
+                    let counter = self.counter(fence)?.parse();
+                    if counter.is_ok_and(|counter: u64| counter < number.get()) {
+                        self.check_writable()?;
+                        let expires = None;
+                        self.keys.put(fence, number.to_string().into(), expires);
+                    }
+                }
+
+                for key in keys {
+                    self.psetex(key, *token, *ttl)?;
+                }
+                Ok(Reply::Ok)
             }
 
             // The machine overrides only acquires, and takes over only a single key.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use redlock_core::{
     Cause, CauseKind, CommandId, Config, Fault, Instant, LeaseMachine, LeaseSpec, NodeId, Patience,
-    Renewal, Token,
+    Problem, Renewal, Token,
 };
 
 use super::render::Renderer;
@@ -42,6 +42,7 @@ pub(crate) enum InputKind {
     Timeout,
     Reply(CommandId, ReplyKind),
     Hint(NodeId),
+    Restart(NodeId),
     /// Print the values of the getters.
     State,
 }
@@ -117,6 +118,7 @@ pub(crate) fn settings(line: &str, into: &mut Settings) -> Result<(), String> {
             "operation_timeout" => config.operation_timeout(span(value)?),
             "auto_renew" if value.is_empty() => config.auto_renew(Renewal::ThirdOfTtl),
             "auto_renew" => config.auto_renew(span(value)?),
+            "renewal_off" => config.auto_renew(Renewal::Off),
             "renew_attempts" => config.renew_attempts(number(value)?),
             "max_hold" => config.max_hold(span(value)?),
             "hold_at_least" => config.hold_at_least(span(value)?),
@@ -132,7 +134,8 @@ pub(crate) fn settings(line: &str, into: &mut Settings) -> Result<(), String> {
             "keep_attempts_open" => into.keeps_attempts_open = value == "on",
             "seed" => into.seed = number(value)?,
             "ttl" | "retry_delay" | "drift" | "operation_timeout" | "auto_renew"
-            | "renew_attempts" | "max_hold" | "hold_at_least" | "repair" | "fencing_by_clock" => {}
+            | "renewal_off" | "renew_attempts" | "max_hold" | "hold_at_least" | "repair"
+            | "fencing_by_clock" => {}
             _ => return Err(format!("unknown setting {setting:?}")),
         }
     }
@@ -171,6 +174,7 @@ fn input_kind(input: &str) -> Result<InputKind, String> {
         "timeout" => InputKind::Timeout,
         "state" => InputKind::State,
         "hint" => InputKind::Hint(NodeId::new(number(rest)?)),
+        "restart" => InputKind::Restart(NodeId::new(number(rest)?)),
         "reply" => {
             let (id, text) = rest
                 .split_once(' ')
@@ -195,6 +199,8 @@ fn reply_kind(text: &str) -> Result<ReplyKind, String> {
         ("timeout", _) => unknown(CauseKind::Timeout),
         ("broken", _) => unknown(CauseKind::Disconnected),
         ("error", code) => ReplyKind::Error(code.into()),
+        ("starting", _) => ReplyKind::Fault(Fault::NotExecuted(Problem::Starting.cause())),
+        ("unconfirmed", _) => unknown(CauseKind::NotReplicated),
         ("stale", _) => unknown(CauseKind::Stale),
         ("first_taken", _) => ReplyKind::FirstTaken,
         ("odd", _) => ReplyKind::Odd,

@@ -64,6 +64,10 @@ impl Renderer {
                 machine.handle_hint(now, *node);
                 Ok(())
             }
+            InputKind::Restart(node) => {
+                machine.handle_restart(now, *node);
+                Ok(())
+            }
             InputKind::State => {
                 self.state(machine, now, text);
                 Ok(())
@@ -149,6 +153,10 @@ impl Renderer {
             Some(Override::TakeOver(ticket)) => {
                 format!("in place of {}: {what}", self.attempt(ticket))
             }
+            Some(Override::Restore(Some(number))) => {
+                format!("restore with number {number}: {what}")
+            }
+            Some(Override::Restore(None)) => format!("restore: {what}"),
             None => what,
         };
         let to: Vec<_> = group

@@ -16,10 +16,11 @@ mod stale;
 use alloc::boxed::Box;
 
 use self::attempt_report::{AttemptFailure, AttemptReport};
+use crate::cause::Problem;
 use crate::command::Vote;
 use crate::error::{AlreadyHeld, LossReason, NotAcquired, NotAcquiredReason, Obstacle, Operation};
 use crate::id::{CommandId, NodeId};
-use crate::lease::nodes::{Tally, Verdict, VoteState, common_number};
+use crate::lease::nodes::{NodeState, Tally, Verdict, VoteState, common_number};
 use crate::lease::outbox::Broadcast;
 use crate::lease::phase::{Acquiring, Attempt, MIN_PAUSE, Pause, Phase, Stage};
 use crate::lease::{Event, LeaseMachine, Patience};
@@ -225,6 +226,7 @@ impl LeaseMachine {
 
         match self.judge_attempt() {
             Verdict::Pending => {}
+            Verdict::Failed if self.awaits_restart_guard() => self.leave_to_restart_guard(),
             Verdict::Failed => {
                 // If a connection turned out to be dead, the attempt is repeated once.
                 let was_repeated = self.repeat_if_stale();
@@ -256,6 +258,23 @@ impl LeaseMachine {
                 }
             }
         }
+    }
+
+    /// Returns whether the failed attempt needs nodes that have just started.
+    fn awaits_restart_guard(&self) -> bool {
+        let is_starting = |node: &NodeState| match &node.vote {
+            VoteState::Fault(fault) => fault.cause().problem() == Problem::Starting,
+            _ => false,
+        };
+        self.nodes.iter().any(is_starting) && self.attempt_report().quorum.awaits_restart_guard()
+    }
+
+    /// Ends the acquire at once, so that the guard uses up none of its attempts or its time. The
+    /// driver begins it again when the guard is over.
+    fn leave_to_restart_guard(&mut self) {
+        let count_replies = false;
+        self.start_cleanup(count_replies);
+        self.fail_acquire(self.attempt_report().quorum.into());
     }
 
     /// Deletes the keys of a failed attempt. Repeats it at once if only the fencing numbers

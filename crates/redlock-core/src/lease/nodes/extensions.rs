@@ -28,8 +28,10 @@ pub(crate) struct Extension {
     pub(crate) node: NodeId,
     /// An extension that was sent later to this node has already been answered with yes.
     pub(crate) answered_out_of_order: bool,
-    /// A repair was sent to this node after it.
+    /// A repair or a restore was sent to this node after it.
     pub(crate) precedes_repair: bool,
+    /// It was sent before the restart of this node was known, so its yes may be from before that.
+    pub(crate) precedes_restart: bool,
 }
 
 impl Extensions {
@@ -80,14 +82,27 @@ impl Extensions {
             node,
             answered_out_of_order: false,
             precedes_repair: false,
+            precedes_restart: false,
         });
     }
 
-    /// Notes that a repair was sent to `node`, behind its pending extensions.
+    /// Notes that a repair or a restore was sent to `node`, behind its pending extensions.
     pub(crate) fn on_repair_sent(&mut self, node: NodeId) {
         for extension in self.pending.iter_mut().filter(|it| it.node == node) {
             extension.precedes_repair = true;
         }
+    }
+
+    /// Notes that `node` has restarted.
+    pub(crate) fn on_restart(&mut self, node: NodeId) {
+        for extension in self.pending.iter_mut().filter(|it| it.node == node) {
+            extension.precedes_restart = true;
+        }
+    }
+
+    /// Stops waiting for the extension with this id.
+    pub(crate) fn remove(&mut self, id: CommandId) {
+        self.pending.retain(|extension| extension.id != id);
     }
 
     /// Returns the position of the extension with this id.

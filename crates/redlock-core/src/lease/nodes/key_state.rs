@@ -42,3 +42,15 @@ pub(crate) enum LastRepair {
     /// The node may have had our key when the current round began.
     OfEarlierRound,
 }
+
+/// What is known of our key since the last restart of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum AfterRestart {
+    /// There was no restart, or a reply has shown whether the key is there.
+    Checked,
+    Unchecked,
+    /// The key was missing, and its restore has no reply yet.
+    Restoring,
+    /// As `Restoring`, but the key is unchecked again after that reply.
+    RestartedWhileRestoring,
+}

@@ -4,7 +4,7 @@
 //! lease again at a node that lacks it.
 
 use super::extensions::{Extension, Extensions};
-use super::key_state::{KeyState, LastRepair, NO_COMMAND, PendingWrite};
+use super::key_state::{AfterRestart, KeyState, LastRepair, NO_COMMAND, PendingWrite};
 use super::release_view::ReleaseView;
 use super::vote_state::VoteState;
 use crate::cause::CauseKind;
@@ -24,9 +24,10 @@ pub(crate) struct NodeState {
     /// any time.
     shortest_uncertain_ttl: Option<Ttl>,
     key: KeyState,
-    /// `pending_id` is a repair.
+    /// `pending_id` is a repair or a restore.
     repairing: bool,
     last_repair: LastRepair,
+    after_restart: AfterRestart,
     /// The node has reported our key missing. A late yes to the acquire does not change this,
     /// because it is unknown which of the two was executed first.
     reported_missing: bool,
@@ -49,6 +50,7 @@ impl NodeState {
             key: KeyState::Absent,
             repairing: false,
             last_repair: LastRepair::NotStored,
+            after_restart: AfterRestart::Checked,
             reported_missing: false,
             may_be_stored_again: false,
             hinted: false,
@@ -64,6 +66,7 @@ impl NodeState {
         self.key = KeyState::Absent;
         self.repairing = false;
         self.last_repair = LastRepair::NotStored;
+        self.after_restart = AfterRestart::Checked;
         self.reported_missing = false;
         self.may_be_stored_again = false;
         self.hinted = false;
@@ -198,6 +201,10 @@ impl NodeState {
             Vote::Yes(_) => {
                 self.reported_missing = false;
                 self.key = KeyState::Granted;
+                if !extension.precedes_restart {
+                    self.after_restart = AfterRestart::Checked;
+                }
+
                 // A repair stays pending: the key may be from the acquire, and the repair could
                 // still store it again after a delete.
                 if !self.repairing {
@@ -206,10 +213,7 @@ impl NodeState {
             }
             // The key may have been stored after this extension was executed.
             Vote::No if extension.answered_out_of_order || extension.precedes_repair => {}
-            Vote::No => {
-                self.reported_missing = true;
-                self.last_repair = LastRepair::NotStored;
-            }
+            Vote::No => self.set_missing(),
             // Only the confirmation of replicas is missing. The primary has executed the extension,
             // and replicas keep its order, so it cannot shorten the ttl of a later one.
             Vote::Fault(fault) if fault.cause().kind() == CauseKind::NotReplicated => {}
@@ -219,11 +223,83 @@ impl NodeState {
         }
     }
 
+    const fn set_missing(&mut self) {
+        self.reported_missing = true;
+        self.last_repair = LastRepair::NotStored;
+        self.after_restart = AfterRestart::Checked;
+    }
+
     fn add_uncertain(&mut self, ttl: Ttl) {
         self.shortest_uncertain_ttl = Some(
             self.shortest_uncertain_ttl
                 .map_or(ttl, |shortest| shortest.min(ttl)),
         );
+    }
+}
+
+/// Restarts of the node.
+impl NodeState {
+    /// Notes that the node may have forgotten our key.
+    pub(crate) const fn on_restart(&mut self) {
+        self.after_restart = if self.is_restoring() {
+            AfterRestart::RestartedWhileRestoring
+        } else {
+            AfterRestart::Unchecked
+        };
+    }
+
+    /// Whether no reply has shown since a restart that the node has our key, or lacks it.
+    pub(crate) fn is_unchecked(&self) -> bool {
+        self.after_restart == AfterRestart::Unchecked
+    }
+
+    /// Whether a restore has no reply yet.
+    #[inline]
+    pub(crate) const fn is_restoring(&self) -> bool {
+        matches!(
+            self.after_restart,
+            AfterRestart::Restoring | AfterRestart::RestartedWhileRestoring
+        )
+    }
+
+    /// Whether a no to this extension shows that the node has lost our key in a restart.
+    pub(crate) fn may_restore(&self, extension: &Extension) -> bool {
+        let is_outdated = extension.answered_out_of_order || extension.precedes_repair;
+        let had_key = self.may_hold() && self.key == KeyState::Granted;
+        self.is_unchecked() && had_key && !self.repairing && !is_outdated
+    }
+
+    pub(crate) const fn on_restore_sent(&mut self, id: CommandId) {
+        self.after_restart = AfterRestart::Restoring;
+        self.repairing = true;
+        self.pending_id = id;
+    }
+
+    /// Takes in the reply to a restore. Without a yes there is no proof, even if the key was set.
+    pub(crate) fn on_restore_reply(&mut self, vote: &Vote) {
+        self.repairing = false;
+        self.pending_id = NO_COMMAND;
+        self.after_restart = match self.after_restart {
+            AfterRestart::RestartedWhileRestoring => AfterRestart::Unchecked,
+            _ => AfterRestart::Checked,
+        };
+
+        match vote {
+            Vote::Yes(_) => {}
+            // The key is set and has its proof. Only the confirmation of replicas is missing.
+            Vote::Fault(fault) if fault.cause().kind() == CauseKind::NotReplicated => {}
+            Vote::No | Vote::Fault(Fault::NotExecuted(_)) => self.set_missing(),
+            Vote::Fault(Fault::Unknown(_)) => {
+                self.set_missing();
+                self.key = KeyState::Unknown;
+            }
+        }
+    }
+
+    /// Counts our key as missing. The restore stays pending as a repair, because it may still set
+    /// the key.
+    pub(crate) const fn give_up_restore(&mut self) {
+        self.set_missing();
     }
 }
 

@@ -1,0 +1,301 @@
+//! Decides when a server that has just started grants leases, and until when holders may restore
+//! their keys there. For our own crates, and not part of the API.
+//!
+//! A *run* is the life of one server process. The *mark* is a script that a client leaves in the
+//! server's script cache before its first acquire on a run. It needs no key, and ends with the run.
+
+use alloc::boxed::Box;
+use core::time::Duration;
+
+use crate::time::Instant;
+
+/// What one client knows of the start of one server.
+///
+/// - A client that finds no mark acquires nothing for [`DURATION`](Self::DURATION) from its own
+///   first reply. It then leaves the mark, and clients that find the mark do not wait.
+/// - In that time a holder sets its key again. That counts only with *proof* that no other client
+///   can have had the resource: the mark is still missing after the key was set, and the server did
+///   not serve 3 s before. The second condition bounds what clients without a guard can have done.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct RestartGuard {
+    run: Option<KnownRun>,
+    /// The last time at which the server refused a connection, or was loading its data.
+    not_serving_at: Option<Instant>,
+    /// When this client may leave the mark. `None` once the mark is there.
+    mark_at: Option<Instant>,
+    /// Until when a restored key has proof. `None` unless the current run follows a restart.
+    proof_until: Option<Instant>,
+}
+
+/// The run that has replied last.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct KnownRun {
+    /// `None` if the server does not tell it.
+    id: Option<Box<str>>,
+    /// When the last command was sent that it has replied to.
+    served_at: Instant,
+}
+
+/// What a server says about its run on a new connection.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_structs, reason = "only for our own crates")]
+pub struct RunReport {
+    /// When the query was sent.
+    pub asked_at: Instant,
+    /// `None` if the server or the user has no `INFO`.
+    pub info: Option<RunInfo>,
+    /// Whether the run has the mark.
+    pub is_marked: bool,
+}
+
+/// The id and the age of a run.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_structs, reason = "only for our own crates")]
+pub struct RunInfo {
+    /// The `run_id` of the server.
+    pub id: Box<str>,
+    /// It has been running for at least this long.
+    pub min_age: Duration,
+    /// It has been running for at most this long.
+    pub max_age: Duration,
+}
+
+/// How the run of a new connection differs from that of the previous one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "only for our own crates")]
+pub enum RunChange {
+    /// It is the same run, or the first that this client meets.
+    None,
+    /// The server has restarted.
+    Restart,
+    /// It is another server, such as a promoted replica, or a restart cannot be ruled out.
+    Other,
+}
+
+impl RestartGuard {
+    /// For how long a server grants nothing after a client has first reached it.
+    pub const DURATION: Duration = Duration::from_secs(2);
+
+    /// Takes the report of a new connection. `follows_outage` is false if the previous connection
+    /// still works.
+    pub fn observe(&mut self, now: Instant, report: &RunReport, follows_outage: bool) -> RunChange {
+        let info = report.info.as_ref();
+        let previous = self.run.replace(KnownRun {
+            id: info.map(|info| info.id.clone()),
+            served_at: report.asked_at,
+        });
+        let not_serving_at = self.not_serving_at.take();
+
+        let change = match &previous {
+            Some(previous) => previous.compare(now, report, follows_outage),
+            None => RunChange::None,
+        };
+        let is_same_run = previous.is_some() && change == RunChange::None;
+        if is_same_run {
+            if report.is_marked {
+                self.on_marked();
+            }
+            return change;
+        }
+
+        self.mark_at = None;
+        self.proof_until = None;
+        if report.is_marked {
+            return change;
+        }
+
+        // An old server needs no guard. It still gets the mark, for clients that cannot see its age.
+        if info.is_some_and(|info| info.min_age >= MAX_GUARDED_AGE) {
+            self.mark_at = Some(now);
+            return change;
+        }
+        self.mark_at = Some(now.saturating_add(Self::DURATION));
+
+        if let Some(previous) = previous
+            && change == RunChange::Restart
+        {
+            let earliest_start = info.map(|info| report.asked_at.saturating_sub(info.max_age));
+            let evidence = [earliest_start, not_serving_at].into_iter().flatten();
+            let last_not_serving = evidence.fold(previous.served_at, Instant::max);
+            self.proof_until = Some(last_not_serving.saturating_add(PROOF_TIME));
+        }
+        change
+    }
+
+    /// Notes that the current run has replied to a command that was sent at this time. A later run
+    /// has started after that.
+    #[inline]
+    pub const fn on_served(&mut self, sent_at: Instant) {
+        if let Some(run) = &mut self.run {
+            run.served_at = sent_at;
+        }
+    }
+
+    /// Notes that the server has refused a connection, or was loading its data, at this time or later.
+    pub const fn on_not_serving(&mut self, at: Instant) {
+        self.not_serving_at = Some(at);
+    }
+
+    /// Notes that the current run has the mark, from this client or another.
+    pub const fn on_marked(&mut self) {
+        self.mark_at = None;
+    }
+
+    /// Returns when this client may leave the mark, or `None` if acquires may be sent.
+    #[inline]
+    #[must_use]
+    pub const fn mark_at(&self) -> Option<Instant> {
+        self.mark_at
+    }
+
+    /// Returns whether a key that is restored at `now` can get its proof.
+    #[must_use]
+    pub fn may_restore(&self, now: Instant) -> bool {
+        let is_marked = self.mark_at.is_none();
+        self.has_proof(now, is_marked)
+    }
+
+    /// Returns whether no other client can have had the resource of a key that was restored before
+    /// `now`. `is_marked` must have been read after the key was set.
+    #[must_use]
+    pub fn has_proof(&self, now: Instant, is_marked: bool) -> bool {
+        !is_marked && self.proof_until.is_some_and(|until| now < until)
+    }
+}
+
+impl KnownRun {
+    /// Returns how the run of a report differs from this one.
+    fn compare(&self, now: Instant, report: &RunReport, follows_outage: bool) -> RunChange {
+        let silence = now.saturating_since(self.served_at);
+
+        match (&self.id, &report.info) {
+            (Some(id), Some(info)) if *id == info.id => RunChange::None,
+            // It was running already when this one last replied.
+            (_, Some(info)) if info.min_age > silence => RunChange::Other,
+            (Some(_), Some(_)) => RunChange::Restart,
+
+            // Without both ids, a restart shows as an outage after which the mark is gone.
+            _ if !follows_outage => RunChange::None,
+            _ if !report.is_marked => RunChange::Restart,
+            // The outage was long enough for a restart and a whole guard.
+            _ if silence >= RestartGuard::DURATION => RunChange::Other,
+            _ => RunChange::None,
+        }
+    }
+}
+
+/// A server that loads its data, or is behind a readiness probe, can first be reached long after
+/// its start. So a server counts as just started up to this age.
+const MAX_GUARDED_AGE: Duration = Duration::from_secs(300);
+
+/// For how long after the server did not serve a key may be restored.
+const PROOF_TIME: Duration = Duration::from_secs(3);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn at(millis: u64) -> Instant {
+        Instant::from_epoch(Duration::from_millis(1_000_000 + millis))
+    }
+
+    /// Reports a run at this time. `run` is its id and its age in seconds.
+    fn observe(
+        guard: &mut RestartGuard,
+        millis: u64,
+        run: Option<(&str, u64)>,
+        is_marked: bool,
+    ) -> RunChange {
+        let info = run.map(|(id, seconds)| RunInfo {
+            id: id.into(),
+            min_age: Duration::from_secs(seconds),
+            max_age: Duration::from_secs(seconds + 1),
+        });
+        let report = RunReport {
+            asked_at: at(millis),
+            info,
+            is_marked,
+        };
+        guard.observe(at(millis), &report, true)
+    }
+
+    fn open(run: Option<(&str, u64)>) -> RestartGuard {
+        let mut guard = RestartGuard::default();
+        observe(&mut guard, 0, run, true);
+        assert_eq!(guard.mark_at(), None);
+        guard
+    }
+
+    #[test]
+    fn guard_counts_from_the_first_reply_and_only_on_a_young_server() {
+        for (run, mark_at) in [
+            (Some(("a", 0)), 2_000),
+            (Some(("a", 299)), 2_000),
+            (None, 2_000),
+            (Some(("a", 300)), 0),
+        ] {
+            let mut guard = RestartGuard::default();
+            assert_eq!(observe(&mut guard, 0, run, false), RunChange::None);
+            assert_eq!(guard.mark_at(), Some(at(mark_at)));
+            assert!(!guard.may_restore(at(0)), "no restart is known");
+        }
+    }
+
+    #[test]
+    fn same_run_keeps_its_state_although_the_mark_is_flushed() {
+        let mut guard = open(Some(("a", 5)));
+        let change = observe(&mut guard, 9_000, Some(("a", 14)), false);
+
+        assert_eq!(change, RunChange::None);
+        assert_eq!(guard.mark_at(), None);
+        assert!(!guard.may_restore(at(9_000)));
+    }
+
+    #[test]
+    fn proof_ends_with_the_mark_or_3_s_after_the_earliest_start() {
+        let mut guard = open(Some(("a", 5)));
+        let change = observe(&mut guard, 9_000, Some(("b", 0)), false);
+
+        assert_eq!(change, RunChange::Restart);
+        assert!(guard.has_proof(at(10_999), false));
+        assert!(!guard.has_proof(at(11_000), false));
+        assert!(!guard.has_proof(at(9_000), true));
+        guard.on_marked();
+        assert!(!guard.may_restore(at(9_000)));
+    }
+
+    #[test]
+    fn server_that_is_reached_late_gives_proof_only_if_it_refused_until_then() {
+        for (refused_at, has_proof) in [(19_800, true), (17_000, false)] {
+            let mut guard = open(Some(("a", 5)));
+            guard.on_not_serving(at(refused_at));
+            observe(&mut guard, 20_000, Some(("b", 13)), false);
+
+            assert_eq!(guard.may_restore(at(20_000)), has_proof);
+        }
+    }
+
+    #[test]
+    fn promoted_replica_restores_nothing() {
+        let mut guard = open(Some(("a", 5)));
+        guard.on_served(at(8_000));
+        guard.on_not_serving(at(8_900));
+        let change = observe(&mut guard, 9_000, Some(("b", 14)), false);
+
+        assert_eq!(change, RunChange::Other);
+        assert!(!guard.may_restore(at(9_000)));
+    }
+
+    #[test]
+    fn without_info_the_mark_shows_a_restart() {
+        for (millis, is_marked, change) in [
+            (1_000, false, RunChange::Restart),
+            (1_000, true, RunChange::None),
+            (2_000, true, RunChange::Other),
+        ] {
+            let mut guard = open(None);
+            assert_eq!(observe(&mut guard, millis, None, is_marked), change);
+            assert_eq!(guard.may_restore(at(millis)), !is_marked);
+        }
+    }
+}
