@@ -59,7 +59,7 @@ pub(super) async fn acquire(wanted: &Wanted, limit: Duration) -> Result<Lease, E
     result
 }
 
-/// Returns whether a late reply has just granted `lease`. A `--max-hold` below the TTL hides that.
+/// Returns whether a late reply has just granted `lease`. A `max_hold` below the TTL hides that.
 ///
 /// With `--wait`, the library waits for such a reply. But its lease keeps the short timeout, within
 /// which that server confirms neither a hand-over nor a release.

@@ -21,6 +21,7 @@ use super::start::{Settings, pipes};
 use crate::args::RunArgs;
 use crate::run::process::signals::InheritedMask;
 use crate::run::process::zombies::adopt_orphans;
+use crate::run::timing::Margins;
 use crate::run::work::delivery::Delivery;
 use crate::run::work::system::System;
 use crate::run::work::table::Detail;
@@ -49,6 +50,7 @@ impl Guardian {
     /// that were blocked when this program was started.
     pub(crate) fn start(
         args: &RunArgs,
+        margins: Margins,
         lease: &Lease,
         foreground: bool,
         mask: &InheritedMask,
@@ -61,15 +63,20 @@ impl Guardian {
         // If the guardian stops reading, `send` must not block the runtime that renews the lease.
         let non_blocking = true;
         ioctl_fionbio(&orders, non_blocking)?;
-        // The first order waits in the pipe, so the guardian knows the end of the lease from its
+        // The first orders wait in the pipe, so the guardian knows the end of the lease from its
         // start.
         orders.write_all(&valid_until(lease).encode())?;
+        if let Some(limit) = args.max_hold {
+            let end = clock::now().saturating_add(limit);
+            orders.write_all(&Order::HoldUntil(end).encode())?;
+        }
+
         let (reports, their_reports) = io::pipe()?;
         let reports = Some(pipe::Receiver::from_owned_fd(reports.into())?);
 
         let settings = Settings {
             parent: getpid(),
-            policy: policy(args),
+            policy: policy(args, margins),
             foreground,
         };
         let mut command = settings.command(&args.command)?;
@@ -101,7 +108,11 @@ impl Guardian {
 
     /// Tells the guardian for how long the lease is valid.
     pub(crate) fn send_validity(&self, lease: &Lease) {
-        self.send(valid_until(lease));
+        // If the lease was lost just after its renewal, no validity is left. The guardian would
+        // take that for the expiry, and skip the grace time.
+        if lease.is_valid() {
+            self.send(valid_until(lease));
+        }
     }
 
     /// Waits for the next event. Dropping the future loses none.
@@ -186,7 +197,7 @@ impl Guardian {
 }
 
 /// Returns the options that tell the guardian how to stop the work.
-fn policy(args: &RunArgs) -> Policy {
+fn policy(args: &RunArgs, margins: Margins) -> Policy {
     let forwarding = if args.signal_main {
         Forwarding::Main
     } else if args.signal_all {
@@ -198,6 +209,7 @@ fn policy(args: &RunArgs) -> Policy {
     Policy {
         on_lost: args.on_lost,
         grace: args.grace,
+        margins,
         forwarding,
         is_watched: args.lease.verbose || io::stderr().is_terminal(),
     }

@@ -14,6 +14,8 @@ pub(super) type Frame = [u8; 9];
 pub(crate) enum Order {
     /// The lease is valid until this time of [the shared clock](super::clock).
     ValidUntil(Duration),
+    /// `--max-hold` ends at this time of the same clock.
+    HoldUntil(Duration),
     /// Forward this signal.
     Forward(Signal),
     /// The signal that was just forwarded was for the whole group of `redlock run`: send it to the
@@ -47,9 +49,11 @@ pub(crate) enum Report {
     /// The guardian has got this signal, which is meant for `redlock run`: the command takes its
     /// parent for that.
     Received(Signal),
-    /// The time of the last [`Order::ValidUntil`] has passed, and the guardian is stopping the
-    /// work.
-    Expired,
+    /// The time of the last [`Order::ValidUntil`] is near or has passed, and the guardian is
+    /// stopping the work.
+    Expiring,
+    /// The time of [`Order::HoldUntil`] has passed, and the guardian is stopping the work.
+    MaxHoldOver,
     /// The guardian has sent this signal, and the system has accepted it.
     Sent(Signal),
 }
@@ -72,6 +76,7 @@ impl Order {
             Self::Finish => frame(4, 0),
             Self::Broadcast(signal) => frame(5, signal.as_raw().into()),
             Self::Widen(signal) => frame(6, signal.as_raw().into()),
+            Self::HoldUntil(time) => frame(7, time.as_nanos().try_into().unwrap_or(i64::MAX)),
         }
     }
 
@@ -85,6 +90,7 @@ impl Order {
             4 => Self::Finish,
             5 => Self::Broadcast(Signal::from_named_raw(number.try_into().ok()?)?),
             6 => Self::Widen(Signal::from_named_raw(number.try_into().ok()?)?),
+            7 => Self::HoldUntil(Duration::from_nanos(number.try_into().ok()?)),
             _ => return None,
         })
     }
@@ -101,8 +107,9 @@ impl Report {
             Self::Ended(Status::Killed(signal)) => (4, signal),
             Self::Typed(signal) => (5, signal.as_raw()),
             Self::Received(signal) => (6, signal.as_raw()),
-            Self::Expired => (7, 0),
+            Self::Expiring => (7, 0),
             Self::Sent(signal) => (8, signal.as_raw()),
+            Self::MaxHoldOver => (9, 0),
         };
         frame(kind, number.into())
     }
@@ -118,8 +125,9 @@ impl Report {
             4 => Self::Ended(Status::Killed(number)),
             5 => Self::Typed(Signal::from_named_raw(number)?),
             6 => Self::Received(Signal::from_named_raw(number)?),
-            7 => Self::Expired,
+            7 => Self::Expiring,
             8 => Self::Sent(Signal::from_named_raw(number)?),
+            9 => Self::MaxHoldOver,
             _ => return None,
         })
     }
@@ -158,6 +166,7 @@ mod tests {
         let signal = Signal::TERM;
         for order in [
             Order::ValidUntil(time),
+            Order::HoldUntil(time),
             Order::Forward(signal),
             Order::Widen(signal),
             Order::Broadcast(signal),
@@ -175,7 +184,8 @@ mod tests {
             Report::Ended(Status::Killed(40)),
             Report::Typed(signal),
             Report::Received(signal),
-            Report::Expired,
+            Report::Expiring,
+            Report::MaxHoldOver,
             Report::Sent(signal),
         ] {
             assert_eq!(Report::decode(report.encode()), Some(report));

@@ -9,7 +9,7 @@ use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
 use crate::support::{Files, Running, SLACK, is_anywhere, ms, run_script, shared};
 
 #[test]
-fn the_command_of_a_frozen_redlock_is_stopped_when_the_lease_ends() {
+fn the_command_of_a_frozen_redlock_is_stopped_before_the_lease_ends() {
     let (nodes, urls) = shared(3);
     let (resource, files) = (unique("cli:frozen"), Files::new());
     let script = format!(

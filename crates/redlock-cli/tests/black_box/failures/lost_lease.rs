@@ -45,7 +45,7 @@ fn kill_quorum(nodes: &[Server]) -> Stopwatch {
 /// Runs alone, because it measures how soon the program acts.
 #[test]
 #[ignore = "needs a quiet machine"]
-fn serial_a_lost_quorum_stops_the_command_when_the_lease_expires() {
+fn serial_a_lost_quorum_stops_the_command_before_the_lease_expires() {
     if !may_own_servers() {
         return;
     }
@@ -57,7 +57,8 @@ fn serial_a_lost_quorum_stops_the_command_when_the_lease_expires() {
     );
 }
 
-/// Returns how late the command was stopped: the time from the loss of the quorum to SIGTERM, minus the ttl.
+/// Returns how late the command was stopped: the time from the loss of the quorum to SIGTERM, minus five
+/// sixths of the ttl.
 fn lose_quorum() -> Duration {
     let nodes = servers(3);
     let (resource, files) = (unique("cli:quorum"), Files::new());
@@ -93,7 +94,7 @@ fn lose_quorum() -> Duration {
         1,
         "{finished:?}"
     );
-    taken.saturating_sub(ttl)
+    taken.saturating_sub(ttl * 5 / 6)
 }
 
 #[test]
@@ -193,7 +194,7 @@ fn a_loss_found_by_the_release_is_reported() {
 fn a_command_that_ignores_sigterm_is_killed_with_its_group_after_the_grace_time() {
     let Some(nodes) = own_servers(1) else { return };
     let files = Files::new();
-    let options = ["--ttl", "2s", "--grace", "2s"];
+    let options = ["--ttl", "15s", "--grace", "2s"];
     let mut running = Running::start(&mut run_script(
         &urls(&nodes),
         "r",
@@ -231,7 +232,7 @@ fn processes_left_by_the_command_are_killed() {
 fn sigint_during_the_grace_time_kills() {
     let Some(nodes) = own_servers(1) else { return };
     let files = Files::new();
-    let options = ["--ttl", "2s", "--grace", "10m"];
+    let options = ["--ttl", "10m", "--renew", "100ms", "--grace", "10m"];
     let mut running = Running::start(&mut run_script(
         &urls(&nodes),
         "r",
@@ -239,7 +240,7 @@ fn sigint_during_the_grace_time_kills() {
         &ignores_sigterm(&files),
     ));
     let (first, second) = (files.await_pid("pid"), files.await_pid("second"));
-    nodes[0].kill();
+    nodes[0].del("r");
     await_sigterm(&files, SLACK);
     running.signal(Signal::INT);
     assert_eq!(running.finish_within(SLACK).code, 76);

@@ -255,7 +255,7 @@ fn ctrl_c_after_a_lost_lease_kills() {
         return;
     };
     let script = "trap '' TERM INT; echo begun; while :; do sleep 0.05; done";
-    let options = ["--ttl", "2s", "--grace", "10m"];
+    let options = ["--ttl", "10m", "--renew", "100ms", "--grace", "10m"];
     let mut session = Pty::start(&run_script(
         &crate::support::urls(&nodes),
         "r",
@@ -263,7 +263,7 @@ fn ctrl_c_after_a_lost_lease_kills() {
         script,
     ));
     session.expect("begun\r");
-    nodes[0].kill();
+    nodes[0].del("r");
     session.expect("is lost");
     session.type_in("\x03");
     assert_eq!(session.finish(), 76);

@@ -6,6 +6,7 @@ use rustix::process::Signal;
 
 use crate::args::OnLost;
 use crate::run::guardian::messages::{Order, Report, Status};
+use crate::run::timing::Margins;
 use crate::run::work::Target;
 
 /// The options of `redlock run` that say how the work is stopped.
@@ -13,6 +14,7 @@ use crate::run::work::Target;
 pub(crate) struct Policy {
     pub(crate) on_lost: OnLost,
     pub(crate) grace: Duration,
+    pub(crate) margins: Margins,
     pub(crate) forwarding: Forwarding,
     /// Whether a person reads standard error: it is a terminal, or `--verbose` is given.
     pub(crate) is_watched: bool,

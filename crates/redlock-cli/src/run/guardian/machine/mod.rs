@@ -10,8 +10,10 @@
 //!
 //! The *guardian* is the helper process that starts and signals the command. Its *parent* is
 //! `redlock run`, which holds the lease, sends it *orders* and gets its *reports*. A *key* is a
-//! Ctrl-C or Ctrl-\ at the terminal. The *grace time* runs from SIGTERM to SIGKILL after a loss.
+//! Ctrl-C or Ctrl-\ at the terminal. The *grace time* runs from SIGTERM to SIGKILL after a loss,
+//! and ends before the lease expires.
 
+mod deadlines;
 pub(super) mod events;
 mod schedule;
 mod sender;
@@ -23,6 +25,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
+use deadlines::Deadlines;
 use events::{Forwarding, Input, Notice, Output, Policy};
 use schedule::Schedule;
 use sender::Sender;
@@ -30,6 +33,7 @@ use sender::Sender;
 use super::messages::{Order, Report, Status};
 use crate::args::OnLost;
 use crate::run::process::signals::{ends_by_default, terminates};
+use crate::run::timing::KILL_MARGIN;
 use crate::run::work::delivery::Delivery;
 use crate::run::work::table::{Detail, Table};
 use crate::run::work::{Scope, Work};
@@ -41,6 +45,9 @@ pub(super) struct Machine {
     sender: Sender,
     schedule: Schedule,
     lease: LeaseState,
+    deadlines: Deadlines,
+    /// The end of `--max-hold`.
+    hold_until: Duration,
     parent: Parent,
     /// `None` while the command runs.
     end: Option<CommandEnd>,
@@ -54,8 +61,9 @@ pub(super) struct Machine {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LeaseState {
-    ValidUntil(Duration),
-    /// That time has passed without an order from `redlock run`, which may be frozen or suspended.
+    Held,
+    /// The guardian has begun the stop without an order from `redlock run`, which may be frozen or
+    /// suspended.
     Overdue,
     /// It is lost, or `redlock run` has died.
     Lost,
@@ -82,6 +90,7 @@ struct CommandEnd {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kill {
     NotPlanned,
+    /// At this time, or at [`Deadlines::kill`] if that is earlier.
     At(Duration),
     Since(Duration),
     /// Processes have survived SIGKILL and the lease, and have been named.
@@ -112,7 +121,9 @@ impl Machine {
             work: Work::new(command),
             sender: Sender::new(policy.grace),
             schedule: Schedule::new(now, has_terminal),
-            lease: LeaseState::ValidUntil(Duration::MAX),
+            lease: LeaseState::Held,
+            deadlines: Deadlines::NONE,
+            hold_until: Duration::MAX,
             parent: Parent::Supervising,
             end: None,
             steps: Vec::new(),
@@ -154,9 +165,15 @@ impl Machine {
     /// `now` must be from before the orders were read, so that a pause of this process does not
     /// make a renewed lease look expired.
     pub(super) fn tick(&mut self, now: Duration) -> Option<Detail> {
-        if self.expiry().is_some_and(|expiry| now >= expiry) {
+        if self.stop_time().is_some_and(|time| now >= time) {
+            let report = if self.hold_until <= self.deadlines.stop {
+                Report::MaxHoldOver
+            } else {
+                Report::Expiring
+            };
+
             self.lease = LeaseState::Overdue;
-            self.report(Report::Expired);
+            self.report(report);
             self.stop_after_loss(now);
         }
 
@@ -223,8 +240,8 @@ impl Machine {
 
     /// Returns when the next round is due if no input comes.
     pub(super) fn deadline(&self) -> Duration {
-        let expiry = self.expiry().unwrap_or(Duration::MAX);
-        expiry.min(self.schedule.next())
+        let stop_time = self.stop_time().unwrap_or(Duration::MAX);
+        stop_time.min(self.schedule.next())
     }
 
     /// Returns whether the lease may be released, or nothing more can be done. Call it at the end
@@ -266,11 +283,12 @@ impl Machine {
     /// Carries out an order of `redlock run`, or plans it for the next table.
     fn on_order(&mut self, order: Order, now: Duration) {
         match order {
-            Order::ValidUntil(time) if self.has_lease() => {
-                self.lease = LeaseState::ValidUntil(time);
+            // If the stop has begun, a renewal cannot undo it. It only makes room for the rest of
+            // the grace time.
+            Order::ValidUntil(time) => {
+                self.deadlines = Deadlines::new(time, self.policy.margins, now);
             }
-            // A late renewal cannot undo the stop that has begun.
-            Order::ValidUntil(_) => {}
+            Order::HoldUntil(time) => self.hold_until = time,
             Order::Forward(signal) => {
                 // Even with `--signal-all`, only a terminating signal goes beyond the command's
                 // group.
@@ -307,7 +325,7 @@ impl Machine {
         }
 
         match before {
-            LeaseState::ValidUntil(_) => self.stop_after_loss(now),
+            LeaseState::Held => self.stop_after_loss(now),
             // The stop has begun when the lease became overdue. But if Ctrl-Z has suspended the
             // work, it could not use its grace time, and gets a new one.
             LeaseState::Overdue => self.plan(Step::RenewGrace),
@@ -323,9 +341,9 @@ impl Machine {
     fn on_parent_death(&mut self, now: Duration) {
         self.parent = Parent::Dead;
 
-        if let Some(expiry) = self.expiry() {
+        if self.stop_time().is_some() {
             // Nothing renews the lease, so the grace time must end before it does.
-            self.kill_by(expiry.saturating_sub(KILL_MARGIN));
+            self.kill_by(self.deadlines.expiry.saturating_sub(KILL_MARGIN));
             self.notify(Notice::HolderDied);
         }
         if self.has_work() {
@@ -411,11 +429,7 @@ impl Machine {
                 let outputs = self.sender.widen(signal, &mut self.work, now);
                 self.outputs.extend(outputs);
             }
-            Step::RenewGrace => {
-                if matches!(self.kill, Kill::At(_)) && self.work.is_suspended() {
-                    self.kill = Kill::At(now.saturating_add(self.policy.grace));
-                }
-            }
+            Step::RenewGrace => self.renew_grace(now),
             Step::ReportDeath(signal) => {
                 // The notice names processes that will run on without the lease. While the guardian
                 // still waits for the work, there are none to name.
@@ -444,6 +458,20 @@ impl Machine {
         self.outputs.extend(outputs);
     }
 
+    /// Begins the grace time again if the work is suspended.
+    fn renew_grace(&mut self, now: Duration) {
+        if !matches!(self.kill, Kill::At(_)) || !self.work.is_suspended() {
+            return;
+        }
+        self.kill = Kill::At(now.saturating_add(self.policy.grace));
+
+        // If the lease has expired during the suspension, its deadline would leave the work no time
+        // to handle SIGTERM.
+        if now >= self.deadlines.kill {
+            self.deadlines = Deadlines::NONE;
+        }
+    }
+
     /// Plans SIGKILL, unless it is planned for an earlier time.
     fn kill_by(&mut self, time: Duration) {
         match self.kill {
@@ -457,9 +485,11 @@ impl Machine {
     /// Sends the planned SIGKILL when its time has come. Repeats it with each later table, because
     /// the work may have forked meanwhile.
     fn kill_if_due(&mut self, now: Duration) {
+        let latest = self.deadlines.kill;
+
         match self.kill {
             Kill::NotPlanned | Kill::GivenUp => {}
-            Kill::At(time) if now < time => self.schedule.read_by(time),
+            Kill::At(time) if now < time.min(latest) => self.schedule.read_by(time.min(latest)),
             Kill::At(_) if self.is_grace_paused() => {}
             Kill::At(_) => {
                 self.kill = Kill::Since(now);
@@ -496,7 +526,7 @@ impl Machine {
     }
 
     /// Tells the user why a stop keeps the resource locked. After a loss there is nothing to
-    /// explain, because the resource is not kept locked.
+    /// explain, because SIGKILL ends that stop.
     fn explain_wait(&mut self, now: Duration) {
         if !self.has_lease() || !self.sender.is_stopping() {
             return;
@@ -565,14 +595,14 @@ impl Machine {
             && self.work.is_suspended()
     }
 
-    /// Returns when the work is to be stopped unless the lease is renewed.
-    fn expiry(&self) -> Option<Duration> {
-        let LeaseState::ValidUntil(time) = self.lease else {
-            return None;
-        };
-
+    /// Returns when the work is to be stopped if no further order comes.
+    fn stop_time(&self) -> Option<Duration> {
         let needs_lease = self.policy.on_lost != OnLost::Warn && self.has_work();
-        needs_lease.then_some(time)
+        if !self.has_lease() || !needs_lease {
+            return None;
+        }
+
+        Some(self.deadlines.stop.min(self.hold_until))
     }
 
     fn awaits_processes(&self) -> bool {
@@ -586,7 +616,7 @@ impl Machine {
     }
 
     const fn has_lease(&self) -> bool {
-        matches!(self.lease, LeaseState::ValidUntil(_))
+        matches!(self.lease, LeaseState::Held)
     }
 }
 
@@ -608,9 +638,6 @@ fn scope_of_broadcast(signal: Signal) -> Scope {
 
 /// How long the work may outlive the command before a message says why this program still runs.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
-
-/// How long before the end of a lease that nothing renews the work gets SIGKILL.
-const KILL_MARGIN: Duration = Duration::from_millis(200);
 
 /// How long to wait after SIGKILL for a process that did not get it. It may end with its wrapper.
 const PROTECTED_TIMEOUT: Duration = Duration::from_millis(100);

@@ -34,6 +34,7 @@ use super::watch::Watch;
 use crate::args::OnLost;
 use crate::exit::{Code, Failure};
 use crate::run::process::terminal::Terminal;
+use crate::run::timing::Margins;
 use crate::run::work::GUARDIAN_NAME;
 
 /// The first argument of the second start.
@@ -55,7 +56,8 @@ impl Settings {
         let policy = self.policy;
         let on_lost = policy.on_lost.to_possible_value().ok_or(Errno::INVAL)?;
         let forwarding = policy.forwarding.to_possible_value().ok_or(Errno::INVAL)?;
-        let grace = u64::try_from(policy.grace.as_nanos()).unwrap_or(u64::MAX);
+        let durations = [policy.grace, policy.margins.stop, policy.margins.kill];
+        let nanos = durations.map(|span| u64::try_from(span.as_nanos()).unwrap_or(u64::MAX));
 
         let mut guardian = this_program();
         guardian
@@ -63,7 +65,7 @@ impl Settings {
             .arg(SUBCOMMAND)
             .arg(self.parent.to_string())
             .arg(on_lost.get_name())
-            .arg(grace.to_string())
+            .args(nanos.map(|number| number.to_string()))
             .arg(forwarding.get_name())
             .arg(policy.is_watched.to_string())
             .arg(self.foreground.to_string())
@@ -82,6 +84,10 @@ impl Settings {
             policy: Policy {
                 on_lost: OnLost::from_str(&next()?, ignore_case).ok()?,
                 grace: Duration::from_nanos(next()?.parse().ok()?),
+                margins: Margins {
+                    stop: Duration::from_nanos(next()?.parse().ok()?),
+                    kill: Duration::from_nanos(next()?.parse().ok()?),
+                },
                 forwarding: Forwarding::from_str(&next()?, ignore_case).ok()?,
                 is_watched: next()?.parse().ok()?,
             },
@@ -212,6 +218,10 @@ mod tests {
                 policy: Policy {
                     on_lost,
                     grace,
+                    margins: Margins {
+                        stop: grace / 2,
+                        kill: grace / 3,
+                    },
                     forwarding,
                     is_watched: !foreground,
                 },
@@ -227,10 +237,10 @@ mod tests {
     #[test]
     fn malformed_arguments_are_rejected() {
         for line in [
-            "x term 1 all true true",
-            "-1 term 1 all true true",
-            "1 stop 1 all true true",
-            "1 term 1 all true",
+            "x term 1 1 1 all true true",
+            "-1 term 1 1 1 all true true",
+            "1 stop 1 1 1 all true true",
+            "1 term 1 1 1 all true",
             "",
         ] {
             assert_eq!(

@@ -13,10 +13,15 @@ use crate::args::OnLost;
 use crate::run::guardian::machine::Machine;
 use crate::run::guardian::machine::events::{Forwarding, Input, Notice, Output, Policy};
 use crate::run::guardian::messages::{Order, Report, Status};
+use crate::run::timing::Margins;
 use crate::run::work::Target;
 use crate::run::work::table::{Process, Stream, clock_tick};
 
 const TTL: Duration = Duration::from_secs(3);
+const MARGINS: Margins = Margins {
+    stop: Duration::from_millis(500),
+    kill: Duration::from_millis(125),
+};
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
@@ -92,6 +97,7 @@ impl Run {
         let policy = Policy {
             on_lost: *random.one_of(&[OnLost::Term, OnLost::Term, OnLost::Kill]),
             grace: *random.one_of(&[SECOND / 10, SECOND, SECOND * 5]),
+            margins: MARGINS,
             forwarding: *random.one_of(&[Forwarding::Main, Forwarding::Default, Forwarding::All]),
             is_watched: random.below(2) == 0,
         };
@@ -201,7 +207,7 @@ impl Run {
                 )));
             }
             5 if is_awake => {
-                self.note_loss(Duration::MAX);
+                self.note_loss();
                 self.inbox.push(Input::Order(Order::Lost));
             }
             6 if !self.has_ended => {
@@ -226,7 +232,7 @@ impl Run {
 
     fn kill_parent(&mut self) {
         if !mem::replace(&mut self.is_dead, true) {
-            self.note_loss(self.valid_until);
+            self.note_loss();
             self.inbox.push(Input::ParentDied);
         }
     }
@@ -244,7 +250,7 @@ impl Run {
         self.is_told_to_stop |= self.host.tasks.contains_key(&COMMAND);
     }
 
-    fn note_loss(&mut self, limit: Duration) {
+    fn note_loss(&mut self) {
         self.note_stop();
         let grace = if self.policy.on_lost == OnLost::Kill {
             Duration::ZERO
@@ -252,14 +258,14 @@ impl Run {
             self.policy.grace
         };
         self.kill_by
-            .get_or_insert_with(|| limit.min(self.now + grace));
+            .get_or_insert_with(|| self.valid_until.min(self.now + grace));
     }
 
     /// Does what the loop of the guardian does. Returns whether the machine has finished.
     fn round(&mut self) -> bool {
         self.host.tick = clock_tick(self.now);
-        if self.now >= self.valid_until {
-            self.note_loss(Duration::MAX);
+        if self.now + MARGINS.stop >= self.valid_until {
+            self.note_loss();
         }
 
         let is_forwarding = self
@@ -359,7 +365,7 @@ impl Run {
             }
             Output::Notice(Notice::HolderDied) => drop(self.seen.insert("parent died")),
             Output::Notice(Notice::Waiting { .. }) => drop(self.seen.insert("waited")),
-            Output::Report(Report::Expired) => drop(self.seen.insert("expired")),
+            Output::Report(Report::Expiring) => drop(self.seen.insert("expired")),
             _ => {}
         }
     }

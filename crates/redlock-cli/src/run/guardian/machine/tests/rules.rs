@@ -8,6 +8,7 @@ use crate::args::OnLost;
 use crate::run::guardian::machine::Machine;
 use crate::run::guardian::machine::events::{Forwarding, Input, Notice, Output, Policy};
 use crate::run::guardian::messages::{Order, Report, Status};
+use crate::run::timing::Margins;
 use crate::run::work::fixtures::{COMMAND, NONE, ROOT, command, ids, process, table};
 use crate::run::work::table::{Detail, Process, State};
 
@@ -15,6 +16,10 @@ const GRACE: u64 = 2_000;
 const POLICY: Policy = Policy {
     on_lost: OnLost::Term,
     grace: ms(GRACE),
+    margins: Margins {
+        stop: ms(1_000),
+        kill: ms(100),
+    },
     forwarding: Forwarding::Default,
     is_watched: false,
 };
@@ -250,18 +255,61 @@ fn tables_follow_each_other_sooner_during_a_stop_and_later_for_many_threads() {
 }
 
 #[test]
-fn lease_expires_at_its_last_time_and_no_later_renewal_counts() {
+fn work_is_stopped_and_killed_before_the_last_expiry() {
     let mut rig = service(POLICY);
-    rig.order(Order::ValidUntil(ms(5)))
-        .order(Order::ValidUntil(ms(10)));
-    assert_eq!(rig.machine.deadline(), ms(10));
-    assert_eq!(rig.after(9).outputs, []);
-    assert!(rig.after(1).has_reported(Report::Expired));
+    rig.order(Order::ValidUntil(ms(5_000)))
+        .order(Order::ValidUntil(ms(10_000)));
+    assert_eq!(rig.after(8_999).outputs, []);
+    assert_eq!(rig.machine.deadline(), ms(9_000));
+    assert!(rig.after(1).has_reported(Report::Expiring));
     assert_eq!(rig.receivers(Signal::TERM), [-COMMAND]);
 
-    assert_eq!(rig.order(Order::ValidUntil(ms(20))).after(10).outputs, []);
     assert_eq!(rig.order(Order::Lost).receivers(Signal::TERM), NONE);
-    rig.assert_kills_after(GRACE - 10);
+    rig.assert_kills_after(900);
+}
+
+#[test]
+fn renewal_during_the_stop_only_restores_the_grace_time() {
+    let mut rig = service(POLICY);
+    rig.order(Order::ValidUntil(ms(10_000))).after(9_000);
+
+    assert_eq!(rig.order(Order::ValidUntil(ms(20_000))).outputs, []);
+    rig.assert_kills_after(GRACE);
+}
+
+#[test]
+fn lease_that_is_granted_late_keeps_half_of_its_time_for_a_renewal() {
+    let mut rig = service(POLICY);
+    assert_eq!(rig.order(Order::ValidUntil(ms(600))).after(299).outputs, []);
+    assert!(rig.after(1).has_reported(Report::Expiring));
+    rig.assert_kills_after(200);
+}
+
+#[test]
+fn grace_time_after_a_loss_ends_before_the_expiry() {
+    let mut rig = service(POLICY);
+    rig.order(Order::ValidUntil(ms(10_000))).after(8_500);
+    rig.order(Order::Lost).assert_kills_after(1_400);
+}
+
+#[test]
+fn work_that_has_run_beyond_the_expiry_is_killed_at_once() {
+    let mut rig = service(POLICY);
+    rig.order(Order::ValidUntil(ms(10_000)));
+    assert_eq!(rig.after(60_000).receivers(Signal::KILL), [-COMMAND]);
+}
+
+#[test]
+fn max_hold_has_no_margin_and_its_grace_time_needs_the_lease() {
+    for (valid_until, grace) in [(60_000, GRACE), (2_000, 1_400)] {
+        let mut rig = service(POLICY);
+        rig.order(Order::ValidUntil(ms(valid_until)))
+            .order(Order::HoldUntil(ms(500)));
+        assert_eq!(rig.after(499).outputs, []);
+        assert!(rig.after(1).has_reported(Report::MaxHoldOver));
+        assert_eq!(rig.receivers(Signal::TERM), [-COMMAND]);
+        rig.assert_kills_after(grace);
+    }
 }
 
 #[test]
@@ -315,10 +363,13 @@ fn suspended_work_gets_its_grace_time_when_it_continues() {
     rig.order(Order::ValidUntil(ms(0)));
     assert_eq!(rig.after(60_000).outputs, []);
     rig.order(Order::Lost).assert_kills_after(GRACE);
+}
 
-    service(POLICY)
-        .order(Order::ValidUntil(ms(0)))
-        .assert_kills_after(GRACE);
+#[test]
+fn work_that_continues_before_the_expiry_is_killed_before_it() {
+    let mut rig = Rig::new(POLICY, &[command().in_state(State::Stopped)]);
+    rig.order(Order::ValidUntil(ms(10_000))).after(9_500);
+    rig.order(Order::Lost).assert_kills_after(400);
 }
 
 #[test]
