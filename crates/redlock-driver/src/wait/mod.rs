@@ -1,11 +1,12 @@
 //! Decides which caller asks the nodes next when several want one resource.
 //!
 //! - [`in_process`]: callers of one manager take turns ([`PermitGate`]). Only the first of them
-//!   asks the nodes. Those that want any one of many resources search for it together ([`Pools`]).
+//!   asks the nodes.
 //! - [`between_processes`]: managers wait in a line at one node ([`Lines`]). The first of them is
 //!   woken when the key is released ([`Waiter`]). A manager that asks again right after its own
-//!   lease lets the others go first ([`RecentLeases`]). A pool has one such line for all of its
-//!   resources.
+//!   lease lets the others go first ([`RecentLeases`]).
+//! - [`pool`]: callers of one manager that want any one of many resources search for it together
+//!   ([`Pools`]). Their managers wait in one line for all of these resources.
 //!
 //! `between_processes/attempt_rules.rs` says why a caller does not ask now, and `times.rs` for how
 //! long.
@@ -14,6 +15,7 @@
 
 mod between_processes;
 mod in_process;
+mod pool;
 mod times;
 
 pub use self::between_processes::IdleWaiter;
@@ -22,7 +24,7 @@ pub(crate) use self::between_processes::fairness_rules::{
 };
 pub(crate) use self::between_processes::line::{Lines, wake_line};
 pub(crate) use self::between_processes::{Advice, Trigger, Votes, Waiter};
-pub(crate) use self::in_process::pool::key::{MAX_LINES, PoolKey};
-pub(crate) use self::in_process::pool::{PoolAttempt, PoolMember, Pools};
 pub(crate) use self::in_process::{AcquireMode, LastAttempt, Permit, PermitGate, Turn};
+pub(crate) use self::pool::key::{MAX_LINES, PoolKey};
+pub(crate) use self::pool::{PoolAttempt, PoolMember, Pools};
 pub(crate) use self::times::{MOMENT, random_pause};

@@ -6,7 +6,6 @@
 
 mod last_attempts;
 mod permit_rules;
-pub(super) mod pool;
 mod reservation_rules;
 
 use std::future::{pending, poll_fn};

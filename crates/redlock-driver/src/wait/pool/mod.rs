@@ -1,7 +1,7 @@
 //! Callers of one manager that want any one of many resources (a *pool*) search for free ones
 //! together. Managers that wait for the same pool take turns in one line.
 
-pub(in crate::wait) mod key;
+pub(super) mod key;
 mod line_rules;
 mod place;
 mod search_rules;

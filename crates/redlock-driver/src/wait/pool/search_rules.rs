@@ -449,3 +449,234 @@ const fn gcd(one: usize, other: usize) -> usize {
 const MAX_IN_FLIGHT: usize = 256;
 /// The scan does not pause while it finds one free resource in this many.
 const SCAN_AFTER_SUCCESS: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use std::iter;
+
+    use redlock_core::{NodeId, NodeReport, Operation, QuorumError};
+
+    use super::*;
+
+    const SIZE: usize = 12;
+    const RETRY_DELAY: Duration = Duration::from_millis(200);
+    const CALLER: u64 = 1;
+    const FIRST: LineEvent = LineEvent::First(Instant::EPOCH);
+
+    fn failure(outcome: Outcome) -> NotAcquired {
+        let report = NodeReport {
+            node: NodeId::new(0),
+            name: "redis".into(),
+            outcome,
+        };
+        NotAcquired::from(QuorumError {
+            operation: Operation::Acquire,
+            succeeded: 0,
+            required: 1,
+            nodes: vec![report],
+        })
+    }
+
+    fn taken() -> AttemptResult {
+        AttemptResult::Failed(failure(Outcome::No))
+    }
+
+    fn timeout() -> NotAcquired {
+        failure(Outcome::Silent {
+            waited: RETRY_DELAY,
+        })
+    }
+
+    /// Makes the next attempt, if there is one, and returns its resource.
+    fn attempt(search: &mut Search, result: AttemptResult) -> Option<usize> {
+        let candidate = search.take_candidate(CALLER)?;
+        search.on_result(candidate, result, &mut WakeOnDrop::default());
+        Some(candidate.index)
+    }
+
+    /// Refuses each attempt until the search pauses, and returns their resources.
+    fn refuse_all(search: &mut Search) -> Vec<usize> {
+        iter::from_fn(|| attempt(search, taken())).collect()
+    }
+
+    /// Returns a search that has found all resources taken.
+    fn paused() -> Search {
+        let mut search = Search::new(SIZE, 0, RETRY_DELAY);
+        refuse_all(&mut search);
+        search
+    }
+
+    fn report_free(search: &mut Search, index: usize) -> Delay {
+        let delay = search.on_free(index);
+        search.end_delay(index);
+        delay
+    }
+
+    #[test]
+    fn scan_tries_each_resource_once_and_pauses() {
+        for size in 1..=SIZE {
+            for seed in 0..SIZE as u64 {
+                let mut search = Search::new(size, seed << 32 | seed, RETRY_DELAY);
+                assert!(!search.is_waiting() && !search.has_searched(0));
+
+                let mut tried = refuse_all(&mut search);
+                tried.sort_unstable();
+                assert_eq!(tried, Vec::from_iter(0..size), "{seed}");
+                assert!(search.is_waiting() && search.has_searched(search.results()));
+            }
+        }
+    }
+
+    #[test]
+    fn paused_scan_goes_on_for_a_new_caller_a_success_or_a_tick() {
+        let mut search = paused();
+        search.join();
+        assert_eq!(refuse_all(&mut search).len(), 1);
+
+        search.try_one_more();
+        attempt(&mut search, AttemptResult::Acquired).unwrap();
+        assert_eq!(refuse_all(&mut search).len(), SCAN_AFTER_SUCCESS);
+
+        for (scans, tried) in [(false, 0), (true, SIZE)] {
+            search.on_tick(scans);
+            assert_eq!(refuse_all(&mut search).len(), tried);
+        }
+    }
+
+    #[test]
+    fn earliest_idle_caller_gets_the_next_resource() {
+        let mut search = Search::new(SIZE, 0, RETRY_DELAY);
+        let [early, late] = [search.join(), search.join()];
+        search.set_idle(early, Some(Waker::noop()));
+
+        assert!(search.next_caller().is_some());
+        assert!(search.take_candidate(late).is_none());
+        assert!(search.take_further_candidate().is_none());
+        assert!(search.take_candidate(early).is_some());
+
+        search.set_idle(early, None);
+        assert!(search.take_candidate(late).is_some());
+        assert!(search.take_further_candidate().is_some());
+    }
+
+    #[test]
+    fn attempts_in_flight_have_a_limit() {
+        let mut search = Search::new(2 * MAX_IN_FLIGHT, 0, RETRY_DELAY);
+        let candidates = Vec::from_iter(iter::from_fn(|| search.take_candidate(CALLER)));
+        assert_eq!(candidates.len(), MAX_IN_FLIGHT);
+
+        search.on_result(candidates[0], taken(), &mut WakeOnDrop::default());
+        assert!(search.take_candidate(CALLER).is_some());
+    }
+
+    #[test]
+    fn free_resource_comes_before_a_cancelled_one_and_that_before_the_scan() {
+        let mut search = Search::new(SIZE, 0, RETRY_DELAY);
+        let cancelled = attempt(&mut search, AttemptResult::Cancelled).unwrap();
+        assert_eq!(search.results(), 0);
+
+        report_free(&mut search, 7);
+        assert!(search.take_further_candidate().is_none());
+        assert_eq!(refuse_all(&mut search)[..2], [7, cancelled]);
+    }
+
+    #[test]
+    fn fault_is_reported_until_its_resource_has_another_result() {
+        let mut search = Search::new(SIZE, 0, RETRY_DELAY);
+        let index = attempt(&mut search, AttemptResult::Failed(timeout())).unwrap();
+        refuse_all(&mut search);
+        assert_eq!(search.failure(), Some(&timeout()));
+
+        let scans = false;
+        search.on_tick(scans);
+        assert_eq!(refuse_all(&mut search), [index]);
+        assert!(search.failure().unwrap().is_taken());
+    }
+
+    #[test]
+    fn unreachable_nodes_end_the_search_until_the_next_tick() {
+        let mut search = Search::new(SIZE, 0, RETRY_DELAY);
+        search.set_overdue(CALLER, Some(Waker::noop()));
+        attempt(&mut search, AttemptResult::Unreachable(timeout())).unwrap();
+
+        let is_woken = search.set_overdue(CALLER, None).is_none();
+        assert!(is_woken && search.has_searched(0));
+        assert!(search.take_candidate(CALLER).is_none());
+
+        let scans = false;
+        search.on_tick(scans);
+        assert_eq!(refuse_all(&mut search).len(), SIZE);
+    }
+
+    #[test]
+    fn backoff_grows_with_lost_races_except_for_the_first_in_line() {
+        let mut search = paused();
+        let mut race = |result| {
+            let delay = report_free(&mut search, 7);
+            attempt(&mut search, result).unwrap();
+            delay.backoff.as_millis()
+        };
+
+        let lost = Vec::from_iter((0..9).map(|_| race(taken())));
+        assert_eq!(lost, [0, 2, 4, 8, 16, 32, 64, 128, 200]);
+        assert_eq!([race(AttemptResult::Acquired), race(taken())], [200, 100]);
+
+        search.on_line_event(FIRST);
+        report_free(&mut search, 7);
+        attempt(&mut search, taken()).unwrap();
+        assert_eq!(report_free(&mut search, 7).backoff, Duration::ZERO);
+    }
+
+    #[test]
+    fn search_that_begins_in_line_waits_for_its_turn_without_a_scan() {
+        let mut search = Search::new(SIZE, 0, RETRY_DELAY);
+        search.start_in_line();
+        search.join();
+        search.on_line_event(LineEvent::Behind);
+        report_free(&mut search, 7);
+        assert!(search.is_waiting() && search.take_candidate(CALLER).is_none());
+
+        search.on_line_event(FIRST);
+        let candidate = search.take_candidate(CALLER).unwrap();
+        assert_eq!((candidate.index, candidate.follows_wait), (7, true));
+        assert!(search.take_candidate(CALLER).is_none());
+
+        search.on_result(
+            candidate,
+            AttemptResult::Acquired,
+            &mut WakeOnDrop::default(),
+        );
+        assert!(search.end_of_turn().is_some());
+    }
+
+    #[test]
+    fn search_that_begins_in_line_scans_if_no_manager_is_before_it() {
+        for event in [FIRST, LineEvent::PlaceEnded, LineEvent::StaysFree] {
+            let mut search = Search::new(SIZE, 0, RETRY_DELAY);
+            search.start_in_line();
+            search.on_line_event(event);
+            assert_eq!(refuse_all(&mut search).len(), SIZE, "{event:?}");
+        }
+    }
+
+    #[test]
+    fn resource_that_is_left_to_others_is_tried_at_a_deadline_or_if_it_stays_free() {
+        let behind = || {
+            let mut search = paused();
+            report_free(&mut search, 7);
+            search.on_line_event(LineEvent::Behind);
+            assert!(search.take_candidate(CALLER).is_none());
+            search
+        };
+
+        assert_eq!(behind().take_candidate_out_of_turn().unwrap().index, 7);
+
+        let mut search = behind();
+        search.on_still_free(7);
+        assert_eq!(refuse_all(&mut search), [7]);
+
+        let mut search = behind();
+        search.set_free(7, false);
+        assert!(search.take_candidate_out_of_turn().is_none());
+    }
+}

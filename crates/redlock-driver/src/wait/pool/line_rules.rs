@@ -204,3 +204,128 @@ pub(super) enum LineEvent {
     /// No node keeps the line, or the manager has left it.
     PlaceEnded,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::LineEvent::{Behind, First, Join, OthersWait, PlaceEnded, StaysFree};
+    use super::*;
+
+    const START: Instant = Instant::EPOCH;
+
+    fn after(events: &[LineEvent]) -> PoolLine {
+        let mut line = PoolLine::default();
+        for event in events {
+            line.on_event(*event);
+        }
+        line
+    }
+
+    /// Reports a free resource, ends its delay, and returns whether it is to be tried.
+    fn is_tried(line: &mut PoolLine, index: usize, demand: usize) -> bool {
+        line.on_free(index);
+        line.end_delay(index, demand)
+    }
+
+    #[test]
+    fn free_resource_is_left_only_to_managers_that_are_known_to_wait() {
+        for (events, is_left) in [
+            (&[][..], false),
+            (&[Join], false),
+            (&[OthersWait], true),
+            (&[OthersWait, Join], true),
+            (&[Join, Behind], true),
+            (&[Join, Behind, First(START)], false),
+            (&[Join, Behind, PlaceEnded], false),
+            // After its turn, a manager expects others only if it had to wait for that turn.
+            (&[Join, Behind, First(START), Join], true),
+            (&[Join, First(START), Join], false),
+        ] {
+            let mut line = after(events);
+            let delay = if is_left {
+                SHORTEST_TURN
+            } else {
+                Duration::ZERO
+            };
+
+            assert_eq!(line.on_free(3), delay, "{events:?}");
+            assert_eq!(line.end_delay(3, 1), !is_left, "{events:?}");
+        }
+    }
+
+    #[test]
+    fn manager_races_for_what_exceeds_the_demand_of_the_first() {
+        let mut line = after(&[Join, Behind]);
+        let tried = [0, 1, 2].map(|index| is_tried(&mut line, index, 2));
+        assert_eq!(tried, [false, false, true]);
+
+        line.forget(0);
+        assert!(!is_tried(&mut line, 3, 2));
+    }
+
+    #[test]
+    fn manager_races_while_the_line_does_not_move() {
+        let mut line = after(&[Join, Behind, StaysFree]);
+        assert!(line.is_joined());
+        assert!(is_tried(&mut line, 0, 1));
+
+        line.on_event(Behind);
+        assert!(!is_tried(&mut line, 0, 1));
+
+        assert!(after(&[Join, First(START), StaysFree]).is_first());
+        assert!(!after(&[StaysFree]).is_joined());
+    }
+
+    #[test]
+    fn turn_counts_from_the_first_report_and_ends_only_after_a_lease() {
+        let later = START.saturating_add(Duration::from_secs(1));
+        let mut line = after(&[Join]);
+        line.on_acquired();
+        line.on_event(First(START));
+        assert_eq!(line.end_of_turn(), None);
+
+        line.on_acquired();
+        line.on_event(First(later));
+        assert_eq!(
+            line.end_of_turn(),
+            Some(START.saturating_add(SHORTEST_TURN))
+        );
+
+        line.on_event(Join);
+        assert_eq!(line.end_of_turn(), None);
+    }
+
+    #[test]
+    fn turn_follows_a_wait_behind_others_or_a_full_pool() {
+        for (events, without_pause, with_pause) in [
+            (&[][..], false, false),
+            (&[Join], false, true),
+            (&[Join, First(START)], false, true),
+            (&[Join, Behind], false, false),
+            (&[Join, Behind, First(START)], true, true),
+            (&[Join, Behind, StaysFree, First(START)], true, true),
+        ] {
+            let line = after(events);
+            let has_waited = [false, true].map(|has_paused| line.has_waited_for_turn(has_paused));
+            assert_eq!(has_waited, [without_pause, with_pause], "{events:?}");
+        }
+    }
+
+    #[test]
+    fn resource_that_is_taken_during_its_delay_is_not_tried() {
+        let mut line = PoolLine::default();
+        line.on_free(3);
+        line.forget(3);
+        assert!(!line.end_delay(3, 1));
+    }
+
+    #[test]
+    fn each_left_resource_is_taken_once_from_the_position_on() {
+        let mut line = after(&[Join, Behind]);
+        line.leave_to_others(&mut BTreeSet::from([1, 4, 7]));
+        line.on_free(8);
+
+        assert_eq!([5, 5].map(|at| line.take_left(at)), [Some(7), Some(1)]);
+        assert_eq!(line.take_all(), BTreeSet::from([4, 8]));
+        assert_eq!(line.take_left(0), None);
+    }
+}
