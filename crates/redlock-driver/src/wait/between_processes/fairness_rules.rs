@@ -58,7 +58,8 @@ struct Series {
     is_fresh: bool,
     /// When the first lease ended.
     since: Option<Instant>,
-    /// When the last lease ended, until the next caller comes.
+    /// When the last lease ended, until the next caller enters. An attempt without a wait may fail,
+    /// and several leases of a pool can end together, so those callers leave it for the next ones.
     ended: Option<Instant>,
     /// How long the series had lasted when others last got a chance.
     yielded_after: Duration,
@@ -138,7 +139,11 @@ impl RecentLeases {
         let Some(retry_delay) = retry_delay else {
             return (id, None);
         };
-        (id, series.on_caller(id, called_at, now, retry_delay))
+        let start = series.on_caller(id, called_at, now, retry_delay);
+
+        // This caller's lease follows the last one, so a later caller must not follow that too.
+        series.ended = None;
+        (id, start)
     }
 
     /// Removes a lease from its series. `ended` is `None` if it was never held.
@@ -174,8 +179,6 @@ impl RecentLeases {
             return Precedence::Others;
         }
 
-        // The attempt may fail, and the next caller then needs the end of the last lease.
-        continued.ended = series.ended;
         *series = continued;
         Precedence::Ours
     }
@@ -192,10 +195,7 @@ impl RecentLeases {
         let mut shard = self.shard(id);
         let series = shard.series.get_mut(&id)?;
 
-        // Several leases of a pool can end together, so the next callers need that time too.
-        let ended = series.ended;
         let start = series.on_caller(id, now, now, retry_delay);
-        series.ended = ended;
 
         // A moment is too short for distant managers. If they may be waiting, the line tells.
         let is_time_to_yield = start == Some(Start::AfterMoment);
@@ -291,7 +291,7 @@ impl Series {
         now: Instant,
         retry_delay: Duration,
     ) -> Option<Start> {
-        let last_end = self.ended.take();
+        let last_end = self.ended;
         let follows_within =
             |gap| last_end.is_some_and(|end| called_at.saturating_since(end) <= gap);
 
