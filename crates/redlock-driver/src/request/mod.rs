@@ -5,6 +5,7 @@ pub(crate) mod description;
 mod health;
 mod key_watch;
 mod leftover_releases;
+mod logged_failures;
 mod reply_sink;
 mod settings;
 
@@ -21,6 +22,7 @@ pub use self::health::NodeState;
 pub(crate) use self::health::{HealthEvent, HealthTracker};
 pub(crate) use self::key_watch::{KeyState, KeyWatch, MANAGER_LEN, ManagerDigest, ValueDigest};
 pub(crate) use self::leftover_releases::LeftoverReleases;
+pub(crate) use self::logged_failures::{CauseClass, LoggedFailures};
 pub(crate) use self::reply_sink::{LeaseStage, ReplySink, RequestId, SendOptions};
 pub(crate) use self::settings::NodeSettings;
 

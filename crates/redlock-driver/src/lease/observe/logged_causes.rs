@@ -1,66 +1,54 @@
-//! Tells the first failure of a call or a lease from its repetitions, so that the log does not grow
-//! with the length of an outage.
+//! Finds the causes in the failures of a call or a lease, and decides when each is over.
 
-use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
-use redlock_core::{Cause, CauseKind, NodeReport, Operation, Outcome, Problem, QuorumError};
+use redlock_core::{NodeReport, Operation, Outcome, QuorumError};
 
 use crate::node::Node;
+use crate::request::{CauseClass, LoggedFailures};
 use crate::runtime::lock;
 
 /// Remembers the causes that the log has for the acquires of one call, or for the renewals of one
 /// lease that fail in a row. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LoggedCauses(Arc<Mutex<VecDeque<LoggedCause>>>);
+pub(crate) struct LoggedCauses(Arc<Mutex<LoggedFailures<Subject>>>);
 
-#[derive(Debug)]
-struct LoggedCause {
-    class: CauseClass,
+#[derive(Debug, PartialEq)]
+struct Subject {
     node: Arc<str>,
-    /// The resource for which the node has last failed in this way.
+    /// The resource for which the node has last failed in one way.
     resource: Arc<str>,
 }
 
-/// What makes two causes the same. Their texts do not serve for that, because they contain times.
-#[derive(Debug, PartialEq)]
-enum CauseClass {
-    /// The connection broke, or there is none. One restart causes both.
-    NoConnection,
-    /// A reply or a step of connecting was late. A frozen server causes both in turn.
-    NoReply,
-    /// The node does not have the key that is to be renewed.
-    KeyGone,
-    /// The server replied with this error code.
-    Error(Box<str>, Problem),
-    Other(CauseKind, Problem),
-}
-
 impl LoggedCauses {
-    /// Adds the causes of a failure that is about to be logged. Returns whether it is a repetition:
-    /// it has causes, and the log has all of them.
-    pub(crate) fn add(&self, resource: &Arc<str>, failure: &QuorumError) -> bool {
-        let causes = Vec::from_iter(failure.nodes.iter().filter_map(|report| {
-            Some(LoggedCause {
-                class: CauseClass::of_outcome(failure.operation, &report.outcome)?,
+    /// Adds the causes of a failure that is about to be logged. Returns whether the failure is new:
+    /// it has a cause that the log lacks, or none at all.
+    pub(crate) fn insert(&self, resource: &Arc<str>, failure: &QuorumError) -> bool {
+        let mut logged = lock(&self.0);
+        let mut has_cause = false;
+        let mut has_new_cause = false;
+
+        for report in &failure.nodes {
+            let Some(class) = class_of(failure.operation, &report.outcome) else {
+                continue;
+            };
+            let subject = Subject {
                 node: Arc::clone(&report.name),
                 resource: Arc::clone(resource),
-            })
-        }));
+            };
 
-        // The node does not count here, because chance decides which nodes a failure has awaited.
-        let mut logged = lock(&self.0);
-        let is_logged = |cause: &LoggedCause| logged.iter().any(|it| it.class == cause.class);
-        let is_repetition = !causes.is_empty() && causes.iter().all(is_logged);
+            // Chance decides which nodes a failure has awaited, so another node is no new cause.
+            has_cause = true;
+            has_new_cause |= logged.insert(class.clone(), subject);
 
-        for cause in causes {
-            logged.retain(|it| it.class != cause.class || it.node != cause.node);
-            if logged.len() == MAX_CAUSES {
-                logged.pop_front();
-            }
-            logged.push_back(cause);
+            // A call may fail on many resources. With an entry for each, the cause would last until
+            // all of them have had a reply.
+            logged.forget(|earlier_class, earlier| {
+                let is_same_failure = *earlier_class == class && earlier.node == report.name;
+                is_same_failure && earlier.resource != *resource
+            });
         }
-        is_repetition
+        has_new_cause || !has_cause
     }
 
     /// Forgets the causes that the replies to an acquire show to be over, so that a call logs its
@@ -69,15 +57,21 @@ impl LoggedCauses {
         let mut logged = lock(&self.0);
 
         for (node, report) in nodes.iter().zip(&failure.nodes) {
-            logged.retain(|cause| !cause.ends_with(node, resource, report));
+            logged.forget(|class, subject| subject.has_recovered(class, node, resource, report));
         }
     }
 }
 
-impl LoggedCause {
-    /// Returns whether the result of an acquire of `resource` at this node shows that the cause is
-    /// over.
-    fn ends_with(&self, node: &Node, resource: &str, report: &NodeReport) -> bool {
+impl Subject {
+    /// Returns whether the result of an acquire of `resource` at this node shows that the cause of
+    /// this class is over.
+    fn has_recovered(
+        &self,
+        class: &CauseClass,
+        node: &Node,
+        resource: &str,
+        report: &NodeReport,
+    ) -> bool {
         let is_usable_reply = matches!(report.outcome, Outcome::Yes | Outcome::No);
         if !is_usable_reply || report.name != self.node {
             return false;
@@ -89,7 +83,7 @@ impl LoggedCause {
 
         // An error may concern only one key. And a script finds a key taken before its first write,
         // even if the server refuses writes.
-        if matches!(self.class, CauseClass::Error(..)) {
+        if matches!(class, CauseClass::Error(..)) {
             return false;
         }
 
@@ -100,44 +94,12 @@ impl LoggedCause {
     }
 }
 
-impl CauseClass {
-    /// Returns `None` if the node has not failed.
-    fn of_outcome(operation: Operation, outcome: &Outcome) -> Option<Self> {
-        match outcome {
-            Outcome::Fault(fault) => Some(Self::of(fault.cause())),
-            Outcome::Silent { .. } => Some(Self::NoReply),
-            Outcome::No if operation == Operation::Renew => Some(Self::KeyGone),
-            Outcome::Yes | Outcome::No | Outcome::NotAwaited => None,
-        }
-    }
-
-    fn of(cause: &Cause) -> Self {
-        let kind = cause.kind();
-        let problem = cause.problem();
-        if let Some(code) = cause.code() {
-            return Self::Error(code.into(), problem);
-        }
-
-        let is_of_connection = matches!(
-            kind,
-            CauseKind::Unreachable
-                | CauseKind::Disconnected
-                | CauseKind::Stale
-                | CauseKind::Timeout
-        );
-        // Problems sort from the most specific to the least. Those from here on say only how the
-        // connection has failed.
-        let says_more = problem < Problem::Refused;
-
-        if !is_of_connection || says_more {
-            Self::Other(kind, problem)
-        } else if cause.is_timeout() {
-            Self::NoReply
-        } else {
-            Self::NoConnection
-        }
+/// Returns `None` if the node has not failed.
+fn class_of(operation: Operation, outcome: &Outcome) -> Option<CauseClass> {
+    match outcome {
+        Outcome::Fault(fault) => Some(CauseClass::of(fault.cause())),
+        Outcome::Silent { .. } => Some(CauseClass::NoReply),
+        Outcome::No if operation == Operation::Renew => Some(CauseClass::KeyGone),
+        Outcome::Yes | Outcome::No | Outcome::NotAwaited => None,
     }
 }
-
-/// Bounds the memory if a server replies with ever new error codes.
-const MAX_CAUSES: usize = 32;

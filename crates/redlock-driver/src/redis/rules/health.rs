@@ -3,7 +3,6 @@
 //! The phase of the node cannot tell that: a frozen server accepts connections, so its node is up
 //! again after each dial.
 
-use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use redlock_core::{Cause, Instant, Quarantine, Reply};
 
 use super::outbox::{Outbox, Output};
 use crate::redis::connect::Uptime;
-use crate::request::{HealthEvent, HealthTracker};
+use crate::request::{CauseClass, HealthEvent, HealthTracker, LoggedFailures};
 
 /// What a node knows of the health of its server. Each event of the tracker becomes an output.
 pub(crate) struct HealthReporter {
@@ -19,8 +18,8 @@ pub(crate) struct HealthReporter {
     /// The earliest timeout of the requests since the last reply. Their own timeouts do not serve
     /// for that: they begin again on a new connection, and so end after their callers have failed.
     reply_due: Option<Instant>,
-    /// A connection has stalled since the last reply that came in time.
-    has_stalled: bool,
+    /// The stalls of connections since the last reply that came in time.
+    stalls: LoggedFailures,
     /// What is known of the last restart of the server, if there is a restart guard.
     quarantine: Option<Quarantine>,
 }
@@ -30,7 +29,7 @@ impl HealthReporter {
         Self {
             tracker,
             reply_due: None,
-            has_stalled: false,
+            stalls: LoggedFailures::default(),
             quarantine: restart_guard.map(Quarantine::new),
         }
     }
@@ -84,7 +83,7 @@ impl HealthReporter {
 
     #[inline]
     pub(crate) fn report_reply<S>(&mut self, now: Instant, reply: &Reply, out: &mut Outbox<S>) {
-        self.has_stalled = false;
+        self.stalls.clear();
 
         if let Some(event) = self.tracker.on_reply(now, reply) {
             out.push(Output::Health(event));
@@ -93,7 +92,7 @@ impl HealthReporter {
 
     /// Reports that the connection of this generation has stalled.
     pub(crate) fn report_stall<S>(&mut self, generation: u64, out: &mut Outbox<S>) {
-        let is_repetition = mem::replace(&mut self.has_stalled, true);
+        let is_repetition = !self.stalls.insert(CauseClass::NoReply, ());
         out.push(Output::Stalled {
             generation,
             is_repetition,

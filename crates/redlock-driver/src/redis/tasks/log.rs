@@ -1,35 +1,34 @@
 //! Logs what happens to the connections of a node.
 
-use std::mem;
-
-use redlock_core::{Cause, CauseKind, ErrorClass, Problem};
+use redlock_core::{Cause, ErrorClass};
 use tracing::{debug, warn};
 
 use crate::log_target;
 use crate::redis::connect::Uptime;
 use crate::redis::rules::{LeaveReason, Output};
+use crate::request::{CauseClass, LoggedFailures};
 
 /// Warns of the first failure of each kind, and logs its repetitions at DEBUG.
 #[derive(Default)]
 pub(super) struct ConnectionLog {
     /// Why an old connection was kept, unless a dial has succeeded since.
-    not_replaced: Option<(CauseKind, Problem)>,
-    /// The server has not told its uptime at the last dial that succeeded.
-    is_uptime_unknown: bool,
+    not_replaced: LoggedFailures,
+    /// The dials that have succeeded since the server last told its uptime.
+    without_uptime: LoggedFailures,
 }
 
 impl ConnectionLog {
     /// Takes a dial that has succeeded, and logs if the server has not told its uptime.
     pub(super) fn on_dialled(&mut self, node: &str, uptime: Option<&Uptime>) {
-        self.not_replaced = None;
+        self.not_replaced.clear();
 
         let Some(Uptime::Unknown(reason)) = uptime else {
-            self.is_uptime_unknown = false;
+            self.without_uptime.clear();
             return;
         };
 
         let message = "does not say how long it has been running, so it does not vote";
-        let is_repetition = mem::replace(&mut self.is_uptime_unknown, true);
+        let is_repetition = !self.without_uptime.insert(CauseClass::NoUptime, ());
         if is_repetition {
             debug!(target: log_target::CONNECTIONS, %node, %reason, "{message}");
         } else {
@@ -108,10 +107,8 @@ impl ConnectionLog {
 
     fn on_not_replaced(&mut self, node: &str, cause: &Cause) {
         let message = "cannot open a new connection: keeping the old one";
-        let current = (cause.kind(), cause.problem());
-
-        let previous = self.not_replaced.replace(current);
-        if previous == Some(current) {
+        let is_repetition = !self.not_replaced.insert(CauseClass::of(cause), ());
+        if is_repetition {
             debug!(target: log_target::CONNECTIONS, %node, %cause, "{message}");
         } else {
             warn!(target: log_target::CONNECTIONS, %node, %cause, "{message}");
