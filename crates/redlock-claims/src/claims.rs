@@ -59,7 +59,7 @@ impl<R: Runtime> Claims<R> {
     ///   `MemoryServer`.
     /// - [`Error::InvalidName`] for a name that is empty, or has a brace and no `{tag}`.
     /// - [`Error::Lease`] for a name of more than 256 KiB.
-    /// - [`Error::Unsupported`] for a manager with `restart_guard`, `hold_at_least` or `repair`.
+    /// - [`Error::Unsupported`] for a manager with `hold_at_least` or `repair(true)`.
     pub fn new(manager: &Manager<R>, name: impl Into<Arc<str>>) -> Result<Self, Error> {
         let scripts = manager.script_runner().ok_or(Error::NoServer)?;
         let settings = manager.config().to_builder().attempts(ATTEMPTS);
@@ -85,7 +85,7 @@ impl<R: Runtime> Claims<R> {
     ///
     /// # Errors
     /// [`Error::Lease`] for settings that cannot work, and [`Error::Unsupported`] for
-    /// `restart_guard`, `hold_at_least` and `repair`.
+    /// `hold_at_least`, `repair(true)`, and another `restart_guard` than that of the manager.
     pub fn configure(
         self,
         change: impl FnOnce(ConfigBuilder) -> ConfigBuilder,
@@ -129,8 +129,9 @@ impl<R: Runtime> Claims<R> {
         LeaseSpec::check_name_bytes(name.len())?;
         let keys = Keys::new(&name)?;
         let config = settings.build()?;
+        let has_own_guard = config.restart_guard() != parent.config().restart_guard();
         for (setting, is_set) in [
-            ("restart_guard", config.restart_guard().is_some()),
+            ("restart_guard", has_own_guard),
             ("hold_at_least", config.hold_at_least().is_some()),
             ("repair", config.demands_repair()),
         ] {

@@ -88,10 +88,11 @@ pub(crate) struct DurabilityArgs {
     /// A lease survives a failover to a replica that has confirmed it.
     #[arg(long, value_name = "NUMBER", default_value = "0")]
     replicas: u32,
-    /// Take no lock this long after a Redis restart; set it above --ttl
+    /// Take no lock this long after a Redis restart: 0, or above --ttl [default: 2s]
     ///
-    /// Such a server may have forgotten leases in a restart. All clients must set it, to a little
-    /// more than the longest TTL that any of them uses.
+    /// By default, a server that has just started grants nothing for 2s, in which holders set their
+    /// keys again. 0 turns that off. A guard above the longest TTL of any client also covers a holder
+    /// that is cut off during the restart. All clients must then set it.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     restart_guard: Option<Duration>,
 }

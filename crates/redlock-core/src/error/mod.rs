@@ -3,6 +3,8 @@
 mod holder;
 mod quorum;
 
+use alloc::boxed::Box;
+use alloc::sync::Arc;
 use core::fmt;
 
 use thiserror::Error;
@@ -88,11 +90,11 @@ pub enum Error {
     /// Too few nodes replied to tell who holds a resource.
     #[error(transparent)]
     HolderUnknown(#[from] HolderUnknown),
-    /// An acquire needs a server that has just started. The driver waits and begins again, so no
-    /// user gets this. Not part of the API.
+    /// An acquire of this resource needs a server that has just started. The driver waits and begins
+    /// again, so no user gets this. Not part of the API.
     #[doc(hidden)]
-    #[error(transparent)]
-    Starting(NotAcquired),
+    #[error("{1}")]
+    Starting(Arc<str>, Box<NotAcquired>),
 }
 
 impl Error {

@@ -14,6 +14,7 @@ use super::parts::turn::LeaseTurn;
 use super::registry::Context;
 use super::state::LockedLease;
 use super::unsent_deletes::UnsentId;
+use crate::request::RequestId;
 use crate::runtime::{Runtime, TimerDriver, TimerKey, lock};
 use crate::wait::{SeriesId, Start, Turn};
 
@@ -133,6 +134,16 @@ impl<R: Runtime> LeaseInner<R> {
         }
     }
 
+    /// Cancels the requests with which the lease has waited for restarts, each at its node.
+    #[inline]
+    pub(super) fn cancel_watches(&self, watches: Vec<(usize, RequestId)>) {
+        for (node, id) in watches {
+            if let Some(node) = self.context.nodes.get(node) {
+                node.cancel(id);
+            }
+        }
+    }
+
     /// Notes that nothing is left to do for the lease: ends everything that waits for it, cancels
     /// its commands, and removes it from its manager.
     pub(super) fn settle(&self, mut state: MutexGuard<'_, LockedLease>) {
@@ -162,6 +173,8 @@ impl<R: Runtime> LeaseInner<R> {
                 node.cancel(request);
             }
         }
+
+        self.cancel_watches(effects.watches);
 
         // Only a lease that was registered has a key.
         if let Some(key) = self.timer_key.get() {

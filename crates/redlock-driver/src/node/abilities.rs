@@ -27,6 +27,8 @@ pub(crate) struct Abilities {
     pub(crate) supports_trials: bool,
     /// A watch reports each change of its key, or ends.
     pub(crate) has_reliable_watches: bool,
+    /// A restart of its server ends its connections, so it can have the short restart guard.
+    pub(crate) notices_restarts: bool,
     pub(crate) accepts_restart_guard: bool,
     pub(crate) accepts_replicas: bool,
     pub(crate) always_fences: bool,
@@ -47,6 +49,7 @@ impl Abilities {
         supports_queues: true,
         supports_trials: true,
         has_reliable_watches: true,
+        notices_restarts: true,
         accepts_restart_guard: true,
         accepts_replicas: true,
         always_fences: false,
@@ -57,6 +60,7 @@ impl Abilities {
     /// A function of the user that opens connections. These may reconnect by themselves, so neither
     /// the uptime of the server nor a `WAIT` says anything about the next command.
     pub(super) const FUNCTION: Self = Self {
+        notices_restarts: false,
         accepts_restart_guard: false,
         accepts_replicas: false,
         ..Self::ADDRESS
@@ -73,12 +77,15 @@ impl Abilities {
     pub(super) const IN_MEMORY: Self = Self {
         is_redis: false,
         is_managed: false,
+        notices_restarts: false,
         ..Self::ADDRESS
     };
 
-    /// The claims of a queue, which have only the commands of a fenced lease.
+    /// The claims of a queue, which have only the commands of a fenced lease. The node of the queue
+    /// applies the restart guard.
     pub(super) const CLAIMS: Self = Self {
         supports_extras: true,
+        accepts_restart_guard: true,
         ..Self::NONE
     };
 
@@ -93,6 +100,7 @@ impl Abilities {
         supports_queues: false,
         supports_trials: false,
         has_reliable_watches: false,
+        notices_restarts: false,
         accepts_restart_guard: false,
         accepts_replicas: false,
         always_fences: false,

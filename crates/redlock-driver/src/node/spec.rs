@@ -64,6 +64,7 @@ impl NodeInner {
     /// Makes the state of a node that has no manager.
     pub(super) fn new(name: &Arc<str>, spec: Arc<NodeSpec>) -> Arc<Self> {
         let options = BackendOptions {
+            settings: NodeSettings::from(&Config::default()),
             health: SharedHealth::new(name),
             ..BackendOptions::default()
         };
@@ -110,6 +111,14 @@ impl Node {
             .map_or(Abilities::ADDRESS, |inner| (inner.spec.abilities)())
     }
 
+    /// Whether the node has the short restart guard, and tells leases of a restart.
+    pub(crate) fn restores_leases(&self) -> bool {
+        let Some(inner) = self.inner.peek() else {
+            return false;
+        };
+        inner.options.settings.restores_leases && self.abilities().notices_restarts
+    }
+
     /// Fails if `config` has `replicas`, and the node cannot wait for them.
     pub(crate) fn check_replicas(self, config: &Config) -> Result<Self, ConfigError> {
         if config.replicas() > 0 && !self.abilities().accepts_replicas {
@@ -132,7 +141,7 @@ impl Node {
         };
 
         // Managers without options share the connections to an address.
-        let has_options = NodeSettings::from(config) != NodeSettings::default();
+        let has_options = NodeSettings::from(config) != NodeSettings::from(&Config::default());
         if self.abilities().is_managed && !has_options {
             // Builds the shared back end, unless another manager has done that.
             inner.backend();
@@ -150,10 +159,13 @@ impl Node {
     }
 
     /// Builds a second node with the same options and health, whose requests do not delay those of
-    /// this one. A connection or a transport of the user is shared.
+    /// this one. A connection or a transport of the user is shared. It has no short restart guard,
+    /// because no claim or trial lease is restored.
     pub(crate) fn build_sibling(&self) -> Self {
         match self.inner.peek() {
-            Some(inner) => self.build_from(Arc::clone(&inner.spec), inner.options.clone()),
+            Some(inner) => {
+                self.build_from(Arc::clone(&inner.spec), inner.options.without_short_guard())
+            }
             None => self.clone(),
         }
     }

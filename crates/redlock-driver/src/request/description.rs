@@ -137,6 +137,7 @@ pub(super) static RAISE_COUNTER: Description = Description::new(script::RAISE_CO
 // free.
 pub(super) static TAKE_OVER: Description = Description::with(script::TAKE_OVER, TEXT);
 pub(super) static FENCED_TAKE_OVER: Description = Description::with(script::FENCED_TAKE_OVER, TEXT);
+pub(super) static RESTORE: Description = Description::finding_keys(script::RESTORE, SCRIPT, is_nil);
 pub(super) static EXTEND: Description =
     Description::with(script::COMPARE_AND_PEXPIRE, SCRIPT_OR_SET);
 pub(super) static EXTEND_ALL: Description =

@@ -11,10 +11,11 @@ mod settings;
 
 use std::slice;
 use std::sync::Arc;
+use std::time::Duration;
 
 use redlock_core::{
-    Command, CommandExtras, CommandId, DelayedRelease, Fault, HolderInfo, Instant, Intent,
-    MemoryScript, NodeId, Override, Quarantine, ServerError, StoredValue, Token, Ttl,
+    Command, CommandExtras, CommandId, DelayedRelease, Fault, FencingToken, HolderInfo, Instant,
+    Intent, MemoryScript, NodeId, Override, Quarantine, ServerError, StoredValue, Token, Ttl,
 };
 
 pub(crate) use self::description::{Description, Syntax};
@@ -42,6 +43,8 @@ pub(crate) struct Request {
     pub(crate) role: Role,
     /// An earlier acquire may have stored the token of this one.
     pub(crate) is_repair: bool,
+    /// It is the `SET` of a health check, whose key is no resource.
+    pub(crate) is_trial: bool,
     /// The handle of its lease is gone, so no caller learns the result.
     pub(crate) is_abandoned: bool,
     pub(crate) description: &'static Description,
@@ -65,6 +68,8 @@ pub(crate) struct Details {
     pub(crate) arguments: Vec<Vec<u8>>,
     /// How such a script is sent. A lease passes this beside its request.
     pub(crate) options: SendOptions,
+    /// For a [`RequestKind::RestartWatch`]: restarts that were found after this time are reported.
+    pub(crate) watches_since: Instant,
 }
 
 /// A release that has no final reply yet.
@@ -108,6 +113,10 @@ pub(crate) enum RequestKind {
     TimeLeft,
     /// A command that changes nothing, and only shows whether the server replies.
     Probe,
+    /// Is not sent. Its node replies `OK` when the server may have forgotten the key of a lease.
+    RestartWatch,
+    /// Is not sent. Its node replies when the restart guard does not refuse acquires any more.
+    GuardEnd,
 }
 
 /// What a request does with its token.
@@ -178,6 +187,7 @@ impl Request {
             kind: RequestKind::Lease,
             role,
             is_repair: false,
+            is_trial: false,
             is_abandoned: false,
             description,
             key,
@@ -187,8 +197,8 @@ impl Request {
         }
     }
 
-    /// Turns the request for an acquire into one that raises the fencing counter, or takes over a
-    /// lease.
+    /// Turns the request for an acquire into one that raises the fencing counter, takes over a
+    /// lease, or restores one.
     pub(crate) fn set_override(&mut self, overridden: Override) {
         let details = Arc::make_mut(self.details.get_or_insert_default());
         details.overridden = Some(overridden);
@@ -208,6 +218,11 @@ impl Request {
             Override::TakeOver(_) => {
                 self.role = Role::Acquire;
                 self.description = &description::TAKE_OVER;
+            }
+            Override::Restore(number) => {
+                details.extras.proposal = number.map(FencingToken::get);
+                self.role = Role::Acquire;
+                self.description = &description::RESTORE;
             }
         }
     }
@@ -266,6 +281,7 @@ impl Request {
             kind,
             role: Role::Other,
             is_repair: false,
+            is_trial: false,
             is_abandoned: false,
             description,
             key,
@@ -288,6 +304,51 @@ impl Request {
             key,
             deadline,
         )
+    }
+
+    /// Makes a request that waits for a restart of the server of this key, after `since`. `timeout`
+    /// is how long the server may take to reply to a probe.
+    pub(crate) fn restart_watch(key: Arc<str>, since: Instant, timeout: Duration) -> Self {
+        let mut details = Details {
+            watches_since: since,
+            ..Details::default()
+        };
+        details.options.reply_timeout = timeout;
+
+        let kind = RequestKind::RestartWatch;
+        Self {
+            details: Some(Arc::new(details)),
+            ..Self::without_token(kind, &description::NOTHING, key, since)
+        }
+    }
+
+    /// Makes a request that waits for the end of the restart guard at the server of this key.
+    pub(crate) fn guard_end(key: Arc<str>, now: Instant) -> Self {
+        Self::without_token(RequestKind::GuardEnd, &description::NOTHING, key, now)
+    }
+
+    /// Whether its node keeps it until an event, and writes nothing.
+    #[inline]
+    pub(crate) const fn is_parked(&self) -> bool {
+        matches!(self.kind, RequestKind::RestartWatch | RequestKind::GuardEnd)
+    }
+
+    /// Whether it sets the keys of a held lease again after a restart.
+    #[inline]
+    pub(crate) fn is_restore(&self) -> bool {
+        self.is_repair && matches!(self.overridden(), Some(Override::Restore(_)))
+    }
+
+    /// Whether the short restart guard refuses it: it asks for a vote that another client may have
+    /// had before the restart.
+    pub(crate) fn needs_open_server(&self) -> bool {
+        let acquires_lease = self.kind == RequestKind::Lease && self.role == Role::Acquire;
+        acquires_lease && !self.is_trial && !self.is_restore()
+    }
+
+    /// Whether it extends or renews a lease, and not a claim.
+    pub(crate) fn extends_lease(&self) -> bool {
+        self.kind == RequestKind::Lease && self.role == Role::Extend
     }
 
     pub(crate) fn is_read(&self) -> bool {
@@ -402,10 +463,12 @@ impl Request {
     pub(crate) fn to_probe(&self) -> Self {
         let description = match self.kind {
             RequestKind::Read | RequestKind::TimeLeft => return self.clone(),
-            RequestKind::Script => &description::NOTHING,
+            RequestKind::Script | RequestKind::GuardEnd => &description::NOTHING,
             // The delete compares the key with `NO_TOKEN`, which no lease has, so it deletes
             // nothing.
-            RequestKind::Lease | RequestKind::Probe => &description::DELETE,
+            RequestKind::Lease | RequestKind::Probe | RequestKind::RestartWatch => {
+                &description::DELETE
+            }
         };
         Self {
             further_timeouts: 0,
@@ -488,9 +551,9 @@ impl Request {
         if self.role == role { self.token } else { None }
     }
 
-    /// Fails if the restart guard does not let the request through.
+    /// Fails if the long restart guard does not let the request through.
     pub(crate) fn check(&self, quarantine: &Quarantine, now: Instant) -> Result<(), Fault> {
-        if self.role == Role::Acquire {
+        if self.role == Role::Acquire && !self.is_restore() {
             let (command, _) = self.to_command();
             quarantine.check(now, &command.intent)
         } else {

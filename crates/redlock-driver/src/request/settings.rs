@@ -6,10 +6,13 @@ use redlock_core::{Config, ConfigError};
 
 /// The settings of a node. Each layer passes them on as a whole, and reads those that it applies.
 ///
-/// Managers share the connections to an address only if they have the default.
+/// Managers share the connections to an address only if they have the settings of the default
+/// `Config`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NodeSettings {
-    /// For how long after its restart the server gets no acquires.
+    /// Whether a server that has just started gets the short guard, in which keys are restored.
+    pub(crate) restores_leases: bool,
+    /// The long guard: for how long after its restart the server gets no acquires.
     pub(crate) restart_guard: Option<Duration>,
     /// How many replicas must confirm a write.
     pub(crate) replicas: u32,
@@ -21,12 +24,13 @@ impl NodeSettings {
     pub(crate) fn require_same(own: &Config, manager: &Config) -> Result<(), ConfigError> {
         // Without `..`, so that the compiler asks for a check of each new setting.
         let Self {
+            restores_leases,
             restart_guard,
             replicas,
         } = Self::from(own);
         let manager = Self::from(manager);
 
-        if restart_guard != manager.restart_guard {
+        if restores_leases != manager.restores_leases || restart_guard != manager.restart_guard {
             let field = "restart_guard";
             return Err(ConfigError::PerManager { field });
         }
@@ -40,6 +44,7 @@ impl NodeSettings {
 impl From<&Config> for NodeSettings {
     fn from(config: &Config) -> Self {
         Self {
+            restores_leases: config.restores_leases(),
             restart_guard: config.restart_guard(),
             replicas: config.replicas(),
         }

@@ -24,6 +24,8 @@ listed! {
         RaiseCounter,
         TakeOver,
         FencedTakeOver,
+        Restore,
+        Mark,
         Extend,
         ExtendAll,
         Delete,
@@ -51,6 +53,10 @@ impl Script {
             }
             Self::TakeOver => Override::TakeOver(parse_token(arguments[2]).unwrap()),
             Self::FencedTakeOver => Override::TakeOver(parse_token(arguments[3]).unwrap()),
+            Self::Restore => {
+                let number = arguments.get(2).map(|number| number.parse().unwrap());
+                Override::Restore(number.and_then(FencingToken::new))
+            }
             _ => return None,
         })
     }
@@ -99,6 +105,8 @@ const PUBLIC: &[(Script, &str)] = &[
     (Script::RaiseCounter, script::RAISE_COUNTER),
     (Script::TakeOver, script::TAKE_OVER),
     (Script::FencedTakeOver, script::FENCED_TAKE_OVER),
+    (Script::Restore, script::RESTORE),
+    (Script::Mark, script::MARK),
     (Script::Extend, script::COMPARE_AND_PEXPIRE),
     (Script::ExtendAll, script::COMPARE_AND_PEXPIRE_ALL),
     (Script::Delete, script::COMPARE_AND_DELETE),

@@ -132,6 +132,9 @@ impl State {
                 }
                 self.count(script.name());
                 let (keys, arguments) = rest.split_at(keys.parse().unwrap());
+                if script == Script::Mark {
+                    return bulk("redlock: open");
+                }
                 if script == Script::Line {
                     return self.run_line_script(node, keys[0], arguments);
                 }
@@ -227,7 +230,15 @@ impl State {
         let ttl = || Ttl::from_millis(arguments[1].parse().unwrap()).expect("a ttl is not zero");
         let mut extras = CommandExtras::default();
         let (role, intent) = match script {
-            Script::Nothing => return Reply::Int(0),
+            Script::Nothing | Script::Mark => return Reply::Int(0),
+            Script::Restore => match arguments.get(2) {
+                Some(_) => {
+                    let fence = (*keys.split_off_last().unwrap()).into();
+                    let ttl = ttl();
+                    (Role::Acquire, Intent::FencedAcquire { fence, token, ttl })
+                }
+                None => (Role::Acquire, Intent::SetNxPx { token, ttl: ttl() }),
+            },
             Script::Line | Script::Queue => unreachable!("it changes no lock"),
             Script::JoinedDeletes => return self.delete_each(source, keys, arguments),
             Script::Set | Script::SetAll | Script::TakeOver => {

@@ -146,7 +146,7 @@ impl<R: Runtime> HolderReader<R> {
 
         // No state machine awaits the reply, so the ids are placeholders. With the shortest ttl,
         // the key needs no release.
-        let set = Request::from(Command {
+        let mut set = Request::from(Command {
             id: CommandId::new(0),
             node: NodeId::new(0),
             deadline,
@@ -156,6 +156,7 @@ impl<R: Runtime> HolderReader<R> {
                 ttl: Ttl::from_millis(1)?,
             },
         });
+        set.is_trial = true;
 
         // If the user has no permission for the key of the trial, that says nothing about leases.
         // So it is not recorded, and the script tries the resource itself.

@@ -2,6 +2,7 @@
 
 pub(super) mod acquire;
 pub(crate) mod failover_retry;
+pub(crate) mod guard_retry;
 mod node_support;
 mod part;
 mod resources;
@@ -17,6 +18,7 @@ use std::{fmt, slice};
 use redlock_core::{Config, ConfigBuilder, Error, LeaseSpec, Renewal, Ticket};
 
 use self::acquire::Acquirer;
+use self::guard_retry::across_restart_guard;
 pub use self::resources::IntoResources;
 use self::settings_rules::always_fenced;
 use crate::api::lease::{Lease, RunError};
@@ -250,6 +252,10 @@ impl<R: Runtime> Lock<R> {
     /// tenth of the operation timeout: 2.15 s by default. Behind other callers of its manager it
     /// can take one `retry_delay` more.
     ///
+    /// A Redis that has just started grants nothing for 2 s: see
+    /// [`restart_guard`](ConfigBuilder::restart_guard). Each acquiring call waits for that, and its
+    /// own time begins afterwards.
+    ///
     /// If the manager has more calls than the servers can take, an attempt waits before it is sent.
     /// That adds up to one operation timeout, and each further one uses up an attempt. A call that
     /// gets no room fails with [`CauseKind::Overloaded`](redlock_core::CauseKind::Overloaded).
@@ -280,16 +286,7 @@ impl<R: Runtime> Lock<R> {
         let may_fail_over = self.acquirer.support().has_sentinels();
         let logged = may_fail_over.then(LoggedCauses::default);
 
-        let acquire = || async {
-            self.acquirer
-                .acquire(
-                    self.spec.clone()?,
-                    AcquireMode::Attempts,
-                    None,
-                    logged.as_ref(),
-                )
-                .await
-        };
+        let acquire = || self.acquire_in(AcquireMode::Attempts, logged.as_ref());
         let call = pin!(failover_retry::across_failover(
             slice::from_ref(self),
             |error| error,
@@ -319,20 +316,8 @@ impl<R: Runtime> Lock<R> {
     /// key that is seen to have no expiry, it is
     /// [`NeverExpires`](redlock_core::NotAcquiredReason::NeverExpires).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Lease<R>, Error> {
-        let call = pin!(async {
-            self.end_call(
-                self.acquirer
-                    .acquire(
-                        self.spec.clone()?,
-                        AcquireMode::Within(patience),
-                        None,
-                        None,
-                    )
-                    .await,
-            )
-        });
-
-        self.cooperative(call).await
+        let call = pin!(self.acquire_in(AcquireMode::Within(patience), None));
+        self.end_call(self.cooperative(call).await)
     }
 
     /// Acquires a lease with one attempt, without waiting behind other callers of the resource.
@@ -364,20 +349,8 @@ impl<R: Runtime> Lock<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Lease<R>, Error> {
-        let call = pin!(async {
-            self.end_call(
-                self.acquirer
-                    .acquire(
-                        self.spec.clone()?,
-                        AcquireMode::Once,
-                        None,
-                        self.logged.as_ref(),
-                    )
-                    .await,
-            )
-        });
-
-        self.cooperative(call).await
+        let call = pin!(self.acquire_in(AcquireMode::Once, self.logged.as_ref()));
+        self.end_call(self.cooperative(call).await)
     }
 
     /// Sets the time after which a lease expires if it is not renewed. After a crash of the holder,
@@ -502,11 +475,16 @@ impl<R: Runtime> Lock<R> {
     ///   own.
     /// - The others of [`acquire`](Self::acquire).
     pub async fn take_over(&self, ticket: &Ticket) -> Result<Lease<R>, Error> {
-        let call = pin!(async {
-            self.end_call(self.acquirer.take_over(self.spec.clone()?, ticket).await)
-        });
+        let take_over = |_| async { self.acquirer.take_over(self.spec.clone()?, ticket).await };
+        let locks = slice::from_ref(self);
+        let call = pin!(across_restart_guard(
+            locks,
+            AcquireMode::Once,
+            |error| error,
+            take_over
+        ));
 
-        self.cooperative(call).await
+        self.end_call(self.cooperative(call).await)
     }
 
     /// The resource, which is the key in Redis. Of several resources it is the first by name.
@@ -584,6 +562,19 @@ impl<R: Runtime> Lock<R> {
         // An empty list is stored too, so that the acquire reports it.
         lock.several = Some(resources.into());
         lock.rebuild_spec()
+    }
+
+    /// Acquires a lease, after the restart guard of its nodes.
+    fn acquire_in<'a>(
+        &'a self,
+        mode: AcquireMode,
+        logged: Option<&'a LoggedCauses>,
+    ) -> impl Future<Output = Result<Lease<R>, Error>> {
+        let acquire = move |mode| async move {
+            let spec = self.spec.clone()?;
+            self.acquirer.acquire(spec, mode, None, logged).await
+        };
+        across_restart_guard(slice::from_ref(self), mode, |error| error, acquire)
     }
 
     fn rebuild_spec(mut self) -> Self {

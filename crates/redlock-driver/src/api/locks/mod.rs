@@ -19,6 +19,7 @@ pub use self::any::AnyLock;
 pub use self::leases::Leases;
 use crate::api::lock::Lock;
 use crate::api::lock::failover_retry::across_failover;
+use crate::api::lock::guard_retry::across_restart_guard;
 use crate::lease::LoggedCauses;
 use crate::runtime::{Runtime, cooperative};
 use crate::wait::AcquireMode;
@@ -162,8 +163,21 @@ impl<R: Runtime> Locks<R> {
 
             let first = &self.parts[0];
             let begun = first.runtime().now();
-            let acquired =
-                acquire_all::acquire_all(&self.parts, max_wait, without_time, logged).await;
+            let acquire = |mode| {
+                let time_left = match mode {
+                    AcquireMode::Within(time_left) => time_left,
+                    AcquireMode::Once | AcquireMode::Attempts => Duration::ZERO,
+                };
+                acquire_all::acquire_all(&self.parts, time_left, without_time, logged)
+            };
+            let mode = AcquireMode::Within(max_wait);
+            let acquired = across_restart_guard(
+                &self.parts,
+                mode,
+                |failed: &mut PartError| &mut failed.error,
+                acquire,
+            )
+            .await;
 
             first.count_wait(begun, acquired.as_ref().err().map(|failed| &failed.error));
             acquired

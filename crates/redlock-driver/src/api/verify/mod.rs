@@ -21,7 +21,7 @@ use futures_util::future::{join, join_all};
 use redis::cmd;
 use redlock_core::{
     Cause, CauseKind, Config, Error, Fault, FencingUnsupported, Instant, NotAcquired, Operation,
-    Outcome,
+    Outcome, Renewal,
 };
 
 use self::facts::ServerReport;
@@ -351,6 +351,7 @@ impl<R: Runtime> TrialLeases<R> {
             .operation_timeout((limit / 2).max(Duration::from_millis(1)))
             // A trial makes one attempt, and never waits for a release.
             .wake_on_release(false)
+            .auto_renew(Renewal::Off)
             // The trial takes its fencing token in the same way as the leases of the manager.
             .fencing_by_clock(by_clock)
             .build()?;

@@ -6,6 +6,7 @@ pub(super) mod awaited;
 pub(super) mod commands;
 pub(super) mod completions;
 pub(super) mod labels;
+pub(super) mod restart_watches;
 pub(super) mod timer_calls;
 pub(super) mod turn;
 pub(super) mod wait_inbox;

@@ -130,6 +130,15 @@ pub(super) struct BackendOptions {
     pub(super) leftovers: Arc<LeftoverReleases>,
 }
 
+impl BackendOptions {
+    /// Returns the same options for a node that restores no leases.
+    pub(super) fn without_short_guard(&self) -> Self {
+        let mut options = self.clone();
+        options.settings.restores_leases = false;
+        options
+    }
+}
+
 /// What the back ends of a manager and of its queues know of their node together. Each kind uses
 /// the fields that it needs.
 #[derive(Clone, Default)]

@@ -4,9 +4,10 @@
 //! is current, retired or stalled, and [`HostTrust`] which is a fallback while DNS fails.
 //!
 //! This file has the steps that all kinds of nodes share. [`cluster`] and [`sentinel`] have those
-//! of one [`NodeKind`].
+//! of one [`NodeKind`], and [`restart`] those of the short restart guard.
 
 mod cluster;
+mod restart;
 mod sentinel;
 
 use std::collections::VecDeque;
@@ -34,6 +35,7 @@ use super::pipeline::{
 use super::requests::acceptance::{self, RequestIds, UNMANAGED_TIMEOUT, must_hold_back};
 use super::requests::repeated_releases::{AfterTry, LastTry, PendingReleases};
 use super::requests::waiting::{WaitingCursor, WaitingRequests};
+use super::restart::RestartState;
 use super::sentinel::SentinelState;
 use crate::redis::connect::{OnDnsFailure, Progress, Resolved, Uptime, backoff};
 use crate::redis::sentinel::{Verdict, failover_cause};
@@ -76,6 +78,8 @@ pub(crate) struct NodeMachine<S> {
     ids: RequestIds,
     waiting: WaitingRequests<S>,
     releases: PendingReleases<S>,
+    /// `None` without the short restart guard.
+    restarts: Option<RestartState<S>>,
 
     health: HealthReporter,
     jitter: Jitter,
@@ -104,6 +108,7 @@ impl<S> NodeMachine<S> {
             ids: kind.request_ids(),
             waiting: WaitingRequests::new(),
             releases: PendingReleases::new(kind.may_fail_over()),
+            restarts: settings.restores_leases.then(RestartState::new),
             health: HealthReporter::new(health, settings.restart_guard),
             // `on_task_started` brings the real seed.
             jitter: Jitter::new(0),
@@ -160,6 +165,9 @@ impl<S> NodeMachine<S> {
         self.releases.give_up_all(cause, &mut self.out);
         if let NodeKind::Shard(shard) = &mut self.kind {
             shard.stop(cause, &mut self.out);
+        }
+        if let Some(restarts) = &mut self.restarts {
+            restarts.stop(cause, &mut self.out);
         }
 
         self.dialer.on_ended();
@@ -288,6 +296,15 @@ impl<S> NodeMachine<S> {
     ) -> RequestId {
         let id = self.ids.take_next();
         let mut entry = Entry::new(id, request, sink);
+
+        if entry.request.is_parked() {
+            self.park(entry);
+            return id;
+        }
+        if entry.request.is_restore() && !self.may_restore(now) {
+            self.refuse_restore(entry);
+            return id;
+        }
 
         match self.accept(now, &mut entry, options) {
             Ok(()) if self.is_behind_for(now, &entry) => self.waiting.hold_back(entry),
@@ -469,6 +486,9 @@ impl<S> NodeMachine<S> {
         if let Some(entry) = self.waiting.remove(id) {
             return entry.sink;
         }
+        if let Some(sink) = self.restarts.as_mut().and_then(|it| it.cancel(id)) {
+            return Some(sink);
+        }
 
         let sink = self.connections.cancel(id);
         self.close_finished();
@@ -511,6 +531,7 @@ impl<S> NodeMachine<S> {
         // another server was connected.
         self.refuse_on_fallback(now);
         self.refuse_after_restart(now);
+        self.refuse_while_starting(now);
 
         if let NodeKind::Sentinel(sentinel) = &mut self.kind
             && self
@@ -540,7 +561,7 @@ impl<S> NodeMachine<S> {
         }
     }
 
-    /// Fails the waiting acquires that the restart guard does not let through.
+    /// Fails the waiting acquires that the long restart guard does not let through.
     #[inline]
     fn refuse_after_restart(&mut self, now: Instant) {
         let mut cursor = WaitingCursor::default();
@@ -593,6 +614,9 @@ impl<S> NodeMachine<S> {
         let current_works = self.is_managed_current(generation) && replies.broken().is_none();
         if current_works || was_stalled {
             self.silence.end_backoff();
+        }
+        if current_works && let Some(restarts) = &mut self.restarts {
+            restarts.on_reply(now, now.saturating_sub(replies.took()));
         }
         let shows_latency = replies.broken().is_none() && replies.took() >= lag;
         if shows_latency {
@@ -666,9 +690,17 @@ impl<S> NodeMachine<S> {
                 self.health.report_reply(now, reply, &mut self.out);
             }
 
-            if let NodeKind::Sentinel(sentinel) = &mut self.kind
-                && sentinel.must_defer(now, batch, &ended)
-            {
+            if ended.entry().request.is_restore() {
+                ended = self.judge_restore(now, batch.generation, ended, replies.is_marked());
+            }
+
+            let must_defer = match self.kind.as_sentinel() {
+                Some(sentinel) => {
+                    sentinel.must_defer(now, batch, &ended) && !self.is_urgent_refusal(now, &ended)
+                }
+                None => false,
+            };
+            if must_defer && let NodeKind::Sentinel(sentinel) = &mut self.kind {
                 sentinel.defer(now, batch, ended);
             } else {
                 self.finish(now, ended);
@@ -794,6 +826,8 @@ impl<S> NodeMachine<S> {
         // The steps above may have ended the last request of a retired connection.
         self.close_finished();
 
+        self.probe_for_restart(now);
+
         // The steps after this one add their own timeouts.
         self.recompute_timeout(now);
 
@@ -825,6 +859,7 @@ impl<S> NodeMachine<S> {
             self.health.reply_due(),
             self.kind.as_sentinel().and_then(SentinelState::next_review),
             self.phase.idle_test().and_then(IdleTest::fails_at),
+            self.restarts.as_ref().and_then(RestartState::next_probe),
         ];
 
         self.out.clear_timeout();
@@ -918,7 +953,11 @@ impl<S> NodeMachine<S> {
             return;
         }
 
-        let cause = self.host.explain(self.dialer.progress().no_connection());
+        let cause = if self.dialer.is_querying() {
+            Problem::NoReply.cause()
+        } else {
+            self.host.explain(self.dialer.progress().no_connection())
+        };
         if self.phase.is_down() {
             // The failure of the previous dial, such as a refusal, does not explain a slow one.
             self.phase = Phase::Down(cause.clone());
@@ -932,6 +971,7 @@ impl<S> NodeMachine<S> {
     fn why_no_reply(&self) -> Cause {
         match self.phase {
             Phase::Failover => failover_cause(CauseKind::Unreachable),
+            Phase::Connecting if self.dialer.is_querying() => Cause::new(CauseKind::Timeout),
             Phase::Connecting if self.dialer.is_running() => {
                 self.dialer.progress().explain(Problem::StillConnecting)
             }
@@ -1014,6 +1054,10 @@ impl<S> NodeMachine<S> {
         self.silence
             .on_dialled(now, now.saturating_since(dial_began));
 
+        if let Some(restarts) = &mut self.restarts {
+            restarts.on_dialled(!self.phase.is_up());
+        }
+
         let generation = self.replace_connection(now, resolved);
         if let Some(uptime) = uptime {
             self.on_uptime(now, generation, uptime);
@@ -1029,6 +1073,10 @@ impl<S> NodeMachine<S> {
             return;
         }
         self.dialer.on_ended();
+
+        if let Some(restarts) = &mut self.restarts {
+            restarts.on_dial_failed(now, &cause);
+        }
 
         // An old connection gets another lifetime, or each of its requests would start a dial.
         let was_old = self.age.is_old(now);
@@ -1229,6 +1277,7 @@ impl<S> NodeMachine<S> {
         self.connections.revive(connection);
         self.backoff.forget_failures();
         self.resume(now);
+        self.plan_guard_query(now);
     }
 }
 
@@ -1337,6 +1386,11 @@ impl<S> NodeMachine<S> {
         if reason == LeaveReason::Stalled {
             self.health
                 .report_stall(connection.generation(), &mut self.out);
+        }
+
+        // The guard can end only on a connection in use.
+        if let Some(restarts) = &mut self.restarts {
+            restarts.wake_calls(&mut self.out);
         }
 
         // Only the backlog of the current connection holds requests back.

@@ -14,6 +14,7 @@
 //! | [`requests`] | which requests are accepted, wait, or are sent again |
 //! | [`pipeline`] | what is written on one connection, and which reply belongs to which request |
 //! | [`health`] | whether users see the node as down |
+//! | [`restart`] | what a server that has just started is sent, and which leases hear of its restart |
 //! | [`kind`] | which of the next two parts a node has |
 //! | [`sentinel`] | when sentinels and replicas are asked, and which replies wait for them |
 //! | [`shard`] | what a primary of a cluster does after a redirect or a failover |
@@ -29,6 +30,7 @@ mod outbox;
 mod phase;
 pub(super) mod pipeline;
 mod requests;
+mod restart;
 mod sentinel;
 mod shard;
 
@@ -39,6 +41,7 @@ pub(super) use self::machine::NodeMachine;
 pub(super) use self::outbox::{LeaveReason, Output};
 pub(super) use self::requests::acceptance::UNMANAGED_TIMEOUT;
 pub(super) use self::requests::redirects::{MAX_REDIRECTS, TICK_INTERVAL};
+pub(super) use self::restart::{GuardQuery, RunQueryPlan};
 pub(super) use self::shard::{PrimaryStatus, RerouteScope, Rerouted, ShardHealth};
 
 #[cfg(test)]

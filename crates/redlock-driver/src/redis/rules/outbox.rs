@@ -7,6 +7,7 @@ use std::sync::Arc;
 use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Instant, Problem};
 
 use super::pipeline::{Delivery, EndedTry, Entry};
+use super::restart::{GuardQuery, RestoreCount};
 use crate::request::HealthEvent;
 
 /// The outputs and replies that are not taken yet, and the next timeout.
@@ -46,6 +47,10 @@ pub(crate) enum Output {
     NotReplaced(Cause),
     /// The state that users see has changed.
     Health(HealthEvent),
+    /// Make this query on the connection of this generation, in place of any in progress.
+    QueryGuard(u64, GuardQuery),
+    /// The server has restarted, and its guard is over.
+    Restarted(RestoreCount),
     /// A reply needs evidence from the sentinels. It was read at this time, or is expected then.
     AskSentinels(Instant),
     /// The server refuses `WAIT` with this error.

@@ -11,10 +11,11 @@ use futures_util::future::join;
 use redis::{RedisError, Value, cmd};
 use redlock_core::{Cause, CauseKind, ErrorClass};
 
+use super::guard_query;
 use super::shared::Shared;
 use crate::redis::codec;
 use crate::redis::connect::{
-    Attempt, CONNECT_TIMEOUT, DIAL_TIMEOUT, Progress, Purpose, Resolved, Uptime, backoff,
+    Attempt, CONNECT_TIMEOUT, DIAL_TIMEOUT, Progress, Purpose, Resolved, RunReply, Uptime, backoff,
     no_connection, query_uptime, within,
 };
 use crate::redis::endpoint::Endpoint;
@@ -26,6 +27,7 @@ use crate::runtime::{Runtime, timeout};
 pub(super) struct Dialled<C> {
     pub(super) connection: C,
     pub(super) uptime: Option<Uptime>,
+    pub(super) run: Option<RunReply>,
     pub(super) resolved: Resolved,
 }
 
@@ -40,7 +42,7 @@ pub(super) async fn dial<R: Connect>(
         options,
         ..
     } = &*shared;
-    let progress = Progress::default();
+    let progress = Progress::new(shared.lock().machine.has_restart_watches());
     let limit = shared.input(|machine, _| {
         machine.on_dial_started(progress.clone());
         machine.connect_timeout()
@@ -58,18 +60,17 @@ pub(super) async fn dial<R: Connect>(
     let connect = |attempt: Attempt| async move {
         let on_dns_failure = shared.input(|machine, now| machine.on_attempt(now, begun));
         let attempt = attempt.for_server(on_dns_failure);
-        let connection = match named {
-            Some((sentinels, primary)) => {
-                sentinels
-                    .connect_to(runtime, primary, &attempt, Purpose::Requests)
-                    .await?
-            }
-            None => {
-                endpoint
-                    .connect(runtime, &attempt, Purpose::Requests)
-                    .await?
+        let open = || async {
+            match named {
+                Some((sentinels, primary)) => {
+                    sentinels
+                        .connect_to(runtime, primary, &attempt, Purpose::Requests)
+                        .await
+                }
+                None => endpoint.connect(runtime, &attempt, Purpose::Requests).await,
             }
         };
+        let (connection, run) = guard_query::open_and_query(shared, open).await?;
 
         // Replicas confirm by `WAIT`, which covers only the writes of its own connection.
         if replicas > 0 {
@@ -84,6 +85,7 @@ pub(super) async fn dial<R: Connect>(
         Ok(Dialled {
             connection,
             uptime,
+            run,
             resolved: attempt.resolved(),
         })
     };

@@ -90,6 +90,14 @@ impl ConnectionLog {
                     "the host name has moved to an address that gives no connection: leases are not renewed at the old one"
                 );
             }
+            // The manual tells operators to look for these words.
+            Output::Restarted(count) => {
+                warn!(
+                    target: log_target::HEALTH, %node,
+                    restored = count.restored, not_restored = count.not_restored,
+                    "server has restarted"
+                );
+            }
             Output::NotReplaced(cause) => self.on_not_replaced(node, cause),
             Output::Health(event) => event.log(node),
             Output::Left(_, LeaveReason::Stalled)
@@ -97,6 +105,7 @@ impl ConnectionLog {
             | Output::CancelDial
             | Output::Redirected
             | Output::ReportRead
+            | Output::QueryGuard(..)
             | Output::AskSentinels(_)
             | Output::WaitRefused(_)
             | Output::WaitAccepted

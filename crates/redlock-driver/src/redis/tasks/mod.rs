@@ -4,6 +4,7 @@
 //! uses a connection of the user, and the future of each request makes its own calls.
 
 mod dial;
+mod guard_query;
 mod lag_rules;
 mod last_connection;
 mod log;

@@ -18,6 +18,7 @@ pub struct ServerBuilder {
     pub(super) clock: bool,
     pub(super) direct: bool,
     pub(super) tls: bool,
+    pub(super) is_new: bool,
 }
 
 impl ServerBuilder {
@@ -30,6 +31,13 @@ impl ServerBuilder {
     /// Keeps the defaults of the server for snapshots and for the delay of a copy to a replica, which cost tests time.
     pub fn with_defaults(mut self) -> Self {
         self.has_defaults = true;
+        self
+    }
+
+    /// Leaves the server as a client finds a new one, so that it grants its first lease after the restart guard. Other
+    /// servers get the guard's mark at their first start, and are new only after a restart.
+    pub fn new_to_clients(mut self) -> Self {
+        self.is_new = true;
         self
     }
 

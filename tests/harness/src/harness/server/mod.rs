@@ -21,6 +21,7 @@ pub(crate) use program::on_the_path_or_fetched;
 pub use program::{pg_ctl, promtool, service_program, system_program};
 use proxy::Proxy;
 use redis::cmd;
+use redlock_core::script::MARK;
 pub(crate) use supervisor::{Supervisor, tail};
 
 use crate::harness::primary::{Primary, field_of, millis};
@@ -59,7 +60,12 @@ impl ServerBuilder {
             let server = self.prepare(free_port());
             let started = server.start_process(&mut server.supervisor());
             match started {
-                Ok(()) => return server,
+                Ok(()) => {
+                    if !self.is_new && !self.sentinel {
+                        server.end_restart_guard();
+                    }
+                    return server;
+                }
                 // Another process has taken the port. Try the next one.
                 Err(Failure::PortTaken) => {}
                 Err(Failure::Other(reason)) => panic!("redis-server did not start: {reason}"),
@@ -249,6 +255,17 @@ impl Server {
             "redis-server did not start again: its port {} was taken by another process",
             self.port
         );
+    }
+
+    /// Leaves the mark with which clients tell each other that the restart guard is over.
+    pub fn end_restart_guard(&self) {
+        let run_id = self.info("run_id").unwrap_or_default();
+        let mut connection = self.connection();
+
+        // Before Redis 7, the mark names the run. A server that refuses scripts has no guard.
+        for mark in [MARK.to_owned(), format!("{MARK} -- {run_id}")] {
+            let _ = cmd("EVAL").arg(mark).arg(0).exec(&mut connection);
+        }
     }
 
     /// Whether its process exists, frozen or not.

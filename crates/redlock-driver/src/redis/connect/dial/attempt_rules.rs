@@ -21,7 +21,10 @@ use crate::runtime::lock;
 
 /// What the attempts of one dial have reached. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct Progress(Arc<Mutex<Vec<PathState>>>);
+pub(crate) struct Progress {
+    paths: Arc<Mutex<Vec<PathState>>>,
+    is_urgent: bool,
+}
 
 /// Identifies a path within its dial.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,14 +50,27 @@ struct PathState {
 pub(crate) struct Steps(Vec<(ConnectStep, Duration)>);
 
 impl Progress {
+    /// Makes the record of a dial. If that `is_urgent`, its attempts do not back off from a silent
+    /// server: held leases must reach one that has restarted within its guard.
+    pub(crate) fn new(is_urgent: bool) -> Self {
+        Self {
+            paths: Arc::default(),
+            is_urgent,
+        }
+    }
+
+    pub(super) const fn is_urgent(&self) -> bool {
+        self.is_urgent
+    }
+
     /// Whether an attempt is on its way to a server.
     pub(crate) fn has_begun(&self) -> bool {
-        !lock(&self.0).is_empty()
+        !lock(&self.paths).is_empty()
     }
 
     /// Returns the cause of a timeout, with the furthest step that an attempt has reached.
     pub(crate) fn explain(&self, problem: Problem) -> Cause {
-        let furthest = furthest_step(&lock(&self.0));
+        let furthest = furthest_step(&lock(&self.paths));
         problem.cause().waiting_for(furthest)
     }
 
@@ -65,7 +81,7 @@ impl Progress {
 
     /// Returns the steps of the attempt that has come furthest. Its last one counts until `now`.
     pub(crate) fn steps(&self, now: Instant) -> Steps {
-        let paths = lock(&self.0);
+        let paths = lock(&self.paths);
         let furthest = furthest_step(&paths);
         let Some(path) = paths.iter().find(|path| path.step == furthest) else {
             return Steps::default();
@@ -86,7 +102,7 @@ impl Progress {
         server: Arc<str>,
         is_tls: bool,
     ) -> PathId {
-        let mut paths = lock(&self.0);
+        let mut paths = lock(&self.paths);
         let number = paths.last().map_or(0, |path| path.id.number + 1);
         let id = PathId { attempt, number };
 
@@ -104,7 +120,7 @@ impl Progress {
 
     /// Notes that a path begins this step, unless it is in that step already.
     pub(super) fn reach(&self, id: PathId, now: Instant, step: Option<ConnectStep>) {
-        let mut paths = lock(&self.0);
+        let mut paths = lock(&self.paths);
         let Some(path) = paths.iter_mut().find(|path| path.id == id) else {
             return;
         };
@@ -128,7 +144,7 @@ impl Progress {
         now: Instant,
         addresses: &[SocketAddr],
     ) -> Option<Instant> {
-        let mut paths = lock(&self.0);
+        let mut paths = lock(&self.paths);
         let own = paths.iter().position(|path| path.id == id)?;
         let server = &paths[own].server;
         let others = paths
@@ -154,23 +170,23 @@ impl Progress {
 
     /// Returns whether a further attempt is to go on when the next one begins.
     pub(super) fn is_worth_keeping(&self, attempt: u32, now: Instant) -> bool {
-        let paths = lock(&self.0);
+        let paths = lock(&self.paths);
         let mut of_attempt = paths.iter().filter(|path| path.id.attempt == attempt);
         of_attempt.any(|path| path.is_costly() || path.is_making_progress(now))
     }
 
     /// Returns whether a server has accepted the connection of any attempt.
     pub(super) fn has_connected(&self) -> bool {
-        lock(&self.0).iter().any(PathState::is_connected)
+        lock(&self.paths).iter().any(PathState::is_connected)
     }
 
     pub(super) fn forget_attempt(&self, attempt: u32) {
-        lock(&self.0).retain(|path| path.id.attempt != attempt);
+        lock(&self.paths).retain(|path| path.id.attempt != attempt);
     }
 
     /// Removes a path, and returns the step that it has reached.
     pub(super) fn forget_path(&self, id: PathId) -> Option<ConnectStep> {
-        let mut paths = lock(&self.0);
+        let mut paths = lock(&self.paths);
         let index = paths.iter().position(|path| path.id == id)?;
         paths.remove(index).step
     }

@@ -197,7 +197,7 @@ pub(crate) async fn within<T, F: Future<Output = Result<T, Cause>>>(
 
         // If the server accepts connections and does not reply, further ones add to its backlog.
         let mut pause = CONNECT_TIMEOUT;
-        if progress.has_connected() {
+        if progress.has_connected() && !progress.is_urgent() {
             let random = random_seed(runtime).unwrap_or_default();
             pause = pause.max(backoff::after_silence(number, random));
         }

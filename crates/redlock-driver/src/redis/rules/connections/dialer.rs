@@ -19,6 +19,8 @@ pub(crate) struct Dialer {
     progress: Progress,
     /// A request has come since the last dial began.
     has_new_request: bool,
+    /// The running dial has a connection, and only waits for the reply to its query of the run.
+    is_querying: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -46,6 +48,7 @@ impl Dialer {
             timeout: CONNECT_TIMEOUT,
             progress: Progress::default(),
             has_new_request: false,
+            is_querying: false,
         }
     }
 
@@ -76,6 +79,7 @@ impl Dialer {
     fn start<S>(&mut self, now: Instant, out: &mut Outbox<S>) {
         self.state = DialState::Running { since: now };
         self.has_new_request = false;
+        self.is_querying = false;
         self.progress = Progress::default();
 
         out.push(Output::Dial);
@@ -128,7 +132,23 @@ impl Dialer {
 
     /// Returns when the timeout of the running dial ends. The dial goes on after that.
     pub(crate) fn late_at(&self) -> Option<Instant> {
-        Some(self.running_since()?.saturating_add(self.timeout))
+        // A connection without that query would be open, and calls would outlast a short stall on it.
+        let timeout = if self.is_querying {
+            self.timeout.max(MIN_QUERY_TIMEOUT)
+        } else {
+            self.timeout
+        };
+        Some(self.running_since()?.saturating_add(timeout))
+    }
+
+    /// Notes that the running dial has a connection, and asks the server about its run.
+    pub(crate) const fn on_querying(&mut self) {
+        self.is_querying = true;
+    }
+
+    /// Returns whether the running dial only waits for a reply of the server.
+    pub(crate) const fn is_querying(&self) -> bool {
+        self.is_querying && self.is_running()
     }
 
     /// Returns whether the server has not accepted the running dial in time.
@@ -158,6 +178,9 @@ impl Dialer {
         self.progress = progress;
     }
 }
+
+/// After about this time, three connections in a row would have been silent.
+const MIN_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
 mod tests {

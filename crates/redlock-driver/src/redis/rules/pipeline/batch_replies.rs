@@ -15,6 +15,7 @@ use super::entry::Entry;
 use super::in_flight::SentBatch;
 use super::{joined_scripts, replicas};
 use crate::redis::codec;
+use crate::redis::connect::Mark;
 
 /// A batch whose replies are being read.
 pub(crate) struct BatchReplies<S> {
@@ -26,6 +27,8 @@ pub(crate) struct BatchReplies<S> {
     unconfirmed: Option<Cause>,
     /// Set if it ends with a confirmation query.
     confirmation: Option<ReplicaConfirmation>,
+    /// False only if the server has lacked the restart guard's mark after the requests.
+    is_marked: bool,
     took: Duration,
 }
 
@@ -54,10 +57,11 @@ impl<S> BatchReplies<S> {
     ) -> Self {
         let mut outcome = BatchOutcome::new(result, batch.commands);
 
-        // A batch has its requests, then the `WAIT`, then the confirmation query. It is read from
-        // its end.
+        // A batch has its requests, the read of the mark, the `WAIT` and the confirmation query. It is
+        // read from its end.
         let mut confirmation = None;
         let mut unconfirmed = None;
+        let mut is_marked = true;
         if let BatchOutcome::Values(values) = &mut outcome {
             if batch.asks_confirmation {
                 confirmation = Some(ReplicaConfirmation::read(values));
@@ -67,6 +71,11 @@ impl<S> BatchReplies<S> {
             {
                 unconfirmed = replicas::read_wait(wait, replicas);
             }
+            if batch.reads_mark
+                && let Some(mark) = values.pop()
+            {
+                is_marked = !Mark::is_missing_in(&codec::reply(mark));
+            }
         }
 
         Self {
@@ -75,6 +84,7 @@ impl<S> BatchReplies<S> {
             outcome,
             unconfirmed,
             confirmation,
+            is_marked,
             took: now.saturating_since(batch.written_at),
         }
     }
@@ -90,6 +100,11 @@ impl<S> BatchReplies<S> {
     /// Returns the time from the write to the end of the call.
     pub(crate) const fn took(&self) -> Duration {
         self.took
+    }
+
+    /// Returns whether the server may have had the restart guard's mark after the requests.
+    pub(crate) const fn is_marked(&self) -> bool {
+        self.is_marked
     }
 
     /// Takes out the result of the confirmation query, if the batch had one.

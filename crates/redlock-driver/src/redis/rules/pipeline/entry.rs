@@ -354,6 +354,11 @@ impl<S> EndedTry<S> {
         self.entry.end_try(Err(fault))
     }
 
+    /// Puts a no in the place of the reply to an acquire.
+    pub(crate) fn refuse(self) -> Self {
+        self.entry.end_try(Ok(Reply::Nil))
+    }
+
     /// Returns the request for another try on the same connection.
     pub(super) fn retry(mut self) -> Entry<S> {
         self.keep_doubt();

@@ -21,6 +21,8 @@ pub(super) struct SentBatch<S> {
     pub(super) commands: usize,
     /// A `WAIT` for the setting `replicas` follows its requests.
     pub(super) has_wait: bool,
+    /// A read of the restart guard's mark follows its requests.
+    pub(super) reads_mark: bool,
     /// It ends with the `WAIT` and `ROLE` of a confirmation query.
     pub(super) asks_confirmation: bool,
     /// The highest id of its requests.

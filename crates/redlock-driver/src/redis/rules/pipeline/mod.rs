@@ -28,6 +28,7 @@ pub(crate) use self::confirmation::{ConfirmationQuery, ReplicaConfirmation};
 pub(crate) use self::entry::{Delivery, EndedTry, Entry, Repeat};
 use self::in_flight::{InFlightBatches, SentBatch};
 use crate::redis::codec::{self, Capabilities, Next};
+use crate::redis::connect::Mark;
 use crate::request::{Request, RequestId, Role};
 
 /// The requests that were written on a connection, or must be written on no other.
@@ -48,6 +49,8 @@ pub(crate) struct Pipeline<S> {
     replied_at: Option<Instant>,
     capabilities: Capabilities,
     may_join_deletes: bool,
+    /// The mark of the server's run. It is read behind each batch that has a restore.
+    mark: Option<Mark>,
 
     /// Written before all requests that wait at the node, because they came before them.
     unwritten: VecDeque<Entry<S>>,
@@ -111,6 +114,7 @@ impl<S> Pipeline<S> {
             capabilities,
             // On a cluster, the keys of a script must share a slot.
             may_join_deletes: !options.is_cluster,
+            mark: None,
             unwritten: VecDeque::new(),
             in_flight: InFlightBatches::new(),
             rejected_releases: Vec::new(),
@@ -127,6 +131,10 @@ impl<S> Pipeline<S> {
     /// Queues a request for this connection.
     pub(crate) fn push(&mut self, entry: Entry<S>) {
         self.unwritten.push_back(entry);
+    }
+
+    pub(crate) fn set_mark(&mut self, mark: Option<Mark>) {
+        self.mark = mark;
     }
 
     /// Ends the next batch with this confirmation query.
@@ -171,15 +179,22 @@ impl<S> Pipeline<S> {
         }
 
         let mut entries = self.take_next_entries(waiting);
+        let mut has_restore = false;
         for entry in &mut entries {
+            has_restore |= entry.request.is_restore();
             entry.written_untested |= self.liveness == Liveness::Untested;
             entry.shorten_delayed_release(now);
         }
 
-        // The requests come first, then the commands that ask the replicas about them.
+        // The requests come first, then the commands that ask for the mark and the replicas.
         let requests = entries.make_contiguous();
         let mut commands =
             joined_deletes::pack(requests, &mut self.capabilities, self.may_join_deletes);
+        let mut reads_mark = false;
+        if has_restore && let Some(mark) = &self.mark {
+            mark.pack_read(&mut commands);
+            reads_mark = true;
+        }
         let wait_timeout = replicas::wait_timeout(now, requests, self.replicas);
         if let Some(timeout) = wait_timeout {
             replicas::pack_wait(self.replicas, timeout, &mut commands);
@@ -204,6 +219,7 @@ impl<S> Pipeline<S> {
             number: id.number,
             written_at: now,
             commands: commands.len(),
+            reads_mark,
             has_wait: wait_timeout.is_some(),
             asks_confirmation: query.is_some(),
             last_id: entries.iter().map(|entry| entry.id).max(),

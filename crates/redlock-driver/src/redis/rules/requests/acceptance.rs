@@ -86,6 +86,8 @@ pub(crate) fn max_unanswered<S>(request: &Request, releases: &PendingReleases<S>
         Role::Release if releases.is_needless(request) => ROOM_FOR_ACQUIRES,
         // After a server has stalled, releases delete the keys that its late acquires have set.
         Role::Release | Role::Extend => MAX_UNANSWERED,
+        // A held lease has one restore at most, and is lost if that fails.
+        Role::Acquire if request.is_restore() => usize::MAX,
         Role::Acquire => ROOM_FOR_ACQUIRES,
         // Reads and scripts without a lease must leave room for acquires and renewals.
         Role::Other => MAX_WINDOW,

@@ -1,0 +1,104 @@
+//! Begins a call again that has met a server in its short restart guard, once the guard is over.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_channel::oneshot;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use redlock_core::{Error, NotAcquired, Outcome, Problem};
+
+use super::Lock;
+use crate::request::Request;
+use crate::runtime::{Runtime, fork, timeout};
+use crate::wait::AcquireMode;
+
+/// Calls `acquire` again for as long as it fails with [`Error::Starting`]. The waits in between do
+/// not count towards the time of `mode`. `error_of` finds the error of the lock in that of the call.
+pub(crate) async fn across_restart_guard<R: Runtime, T, E, F: Future<Output = Result<T, E>>>(
+    locks: &[Lock<R>],
+    mut mode: AcquireMode,
+    error_of: fn(&mut E) -> &mut Error,
+    acquire: impl Fn(AcquireMode) -> F,
+) -> Result<T, E> {
+    let mut first_refusal_at = None;
+    loop {
+        // Other calls are spared this reading of the clock.
+        let begun = match (mode, locks.first()) {
+            (AcquireMode::Within(_), Some(first)) => Some(first.runtime().now()),
+            _ => None,
+        };
+
+        let mut failed = match acquire(mode).await {
+            Ok(acquired) => return Ok(acquired),
+            Err(failed) => failed,
+        };
+        let error = error_of(&mut failed);
+        let (Error::Starting(resource, failure), Some(first)) = (&*error, locks.first()) else {
+            return Err(failed);
+        };
+
+        let now = first.runtime().now();
+        if let (AcquireMode::Within(patience), Some(begun)) = (&mut mode, begun) {
+            *patience = patience.saturating_sub(now.saturating_since(begun));
+        }
+
+        let is_repetition = first_refusal_at.is_some();
+        let waited = now.saturating_since(*first_refusal_at.get_or_insert(now));
+        if waited >= MAX_WAIT {
+            *error = Error::NotAcquired(NotAcquired::clone(failure));
+            return Err(failed);
+        }
+
+        let _ = wait_for_guard(locks, resource, failure, is_repetition).await;
+    }
+}
+
+/// Waits until one of the nodes that have refused an acquire of `resource` takes acquires, or has
+/// lost its connection. Without a runtime it returns at once, and the next acquire fails.
+#[inline(never)]
+fn wait_for_guard<R: Runtime>(
+    locks: &[Lock<R>],
+    resource: &Arc<str>,
+    failure: &NotAcquired,
+    is_repetition: bool,
+) -> oneshot::Receiver<()> {
+    // Nothing is sent on this channel. Its sender is dropped at the end of the wait.
+    let (waiting, ended) = oneshot::channel();
+
+    let has_failed = |lock: &&Lock<R>| {
+        let names = failure.quorum.nodes.iter().map(|report| &report.name);
+        lock.resource == *resource && names.eq(lock.nodes())
+    };
+    let Some(lock) = locks.iter().find(has_failed) else {
+        return ended;
+    };
+
+    let runtime = lock.runtime().clone();
+    let request = Request::guard_end(Arc::clone(resource), runtime.now());
+    let nodes = lock.acquirer.context().nodes.iter();
+    let mut ends = FuturesUnordered::new();
+    for (node, report) in nodes.zip(&failure.quorum.nodes) {
+        if let Outcome::Fault(fault) = &report.outcome
+            && fault.cause().problem() == Problem::Starting
+        {
+            ends.push(node.send_and_wait(&request));
+        }
+    }
+
+    let _ = fork::spawn(lock.runtime(), async move {
+        // While a slot of a cluster moves, the server that refuses is not the one that is asked here.
+        if is_repetition {
+            timeout::sleep(&runtime, PAUSE).await;
+        }
+
+        ends.next().await;
+        drop(waiting);
+    });
+    ended
+}
+
+/// Ends a call at a server that restarts again and again.
+const MAX_WAIT: Duration = Duration::from_secs(30);
+
+const PAUSE: Duration = Duration::from_millis(10);

@@ -1,0 +1,68 @@
+//! Lets the nodes of a held lease report their restarts to it.
+
+use std::sync::{Arc, Weak};
+
+use redlock_core::{CommandId, Fault, Instant, Reply};
+
+use super::inner::LeaseInner;
+use super::parts::restart_watches::DueWatch;
+use crate::node::Node;
+use crate::request::{ReplySink, Request, SendOptions};
+use crate::runtime::Runtime;
+
+/// Receives the end of one watch.
+struct WatchSink<R> {
+    lease: Weak<LeaseInner<R>>,
+    node: usize,
+}
+
+impl<R: Runtime> LeaseInner<R> {
+    /// Makes the watches that are due. Called by the timer, so they go to the connections of the
+    /// runtime that renews the lease.
+    pub(super) fn watch_restarts(self: &Arc<Self>, now: Instant) {
+        let nodes = &self.context().nodes;
+        let may_move = nodes.iter().any(Node::is_cluster);
+        let due = self.lock().take_due_watches(now, may_move);
+
+        for watch in due {
+            if let Some(node) = nodes.get(watch.node)
+                && node.restores_leases()
+            {
+                self.send_watch(now, node, &watch);
+            }
+        }
+    }
+
+    fn send_watch(self: &Arc<Self>, now: Instant, node: &Node, watch: &DueWatch) {
+        let key = Arc::clone(self.spec().resource());
+        let request = Request::restart_watch(key, watch.since, self.spec().operation_timeout());
+        let sink = Arc::new(WatchSink {
+            lease: Arc::downgrade(self),
+            node: watch.node,
+        });
+        let sent = node.send(now, request, sink, SendOptions::default());
+
+        if let Some(replaced) = watch.replaces {
+            node.cancel(replaced);
+        }
+
+        let Ok(id) = sent else {
+            let has_restarted = false;
+            return self
+                .input_unless_settled(|state| state.on_watch_ended(watch.node, has_restarted));
+        };
+        let is_needed = self.lock().on_watch_sent(watch.node, id);
+        if !is_needed {
+            node.cancel(id);
+        }
+    }
+}
+
+impl<R: Runtime> ReplySink for WatchSink<R> {
+    fn on_reply(self: Arc<Self>, _: Instant, _: CommandId, reply: Result<Reply, Fault>) -> usize {
+        if let Some(lease) = self.lease.upgrade() {
+            lease.input_unless_settled(|state| state.on_watch_ended(self.node, reply.is_ok()));
+        }
+        0
+    }
+}

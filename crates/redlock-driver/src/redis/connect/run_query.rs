@@ -1,0 +1,213 @@
+//! Asks a server about its run for the short restart guard, and reads and leaves the mark.
+//!
+//! A *run* is the life of one server process. The *mark* is a script that a client leaves in the
+//! script cache before its first acquire on a run.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock_core::{
+    Cause, CauseKind, ConnectStep, ErrorClass, Instant, Problem, Reply, RunInfo, RunReport, script,
+};
+
+use crate::redis::codec::{self, InfoFields, PackedPipeline, UPTIME};
+use crate::redis::socket::Connection;
+
+/// What a server replies when it is asked about its run.
+#[derive(Debug)]
+pub(crate) enum RunReply {
+    Known(RunReport, Mark),
+    /// It serves no commands yet, for example because it is loading its data.
+    Unavailable {
+        asked_at: Instant,
+        cause: Cause,
+    },
+    /// It has no script cache for this client. It may be a proxy that needs a key in each script.
+    Unsupported,
+    /// It is a proxy that closes the connection at such a query.
+    Closes,
+}
+
+/// The script that marks a run.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Mark {
+    script: Arc<str>,
+    digest: Arc<str>,
+}
+
+/// Asks for the run id, the uptime and the mark, as a rule in one round trip.
+///
+/// # Errors
+/// The cause, if the connection broke or the server takes no commands on it.
+pub(crate) async fn query_run(
+    now: Instant,
+    connection: &impl Connection,
+    asks_info: bool,
+) -> Result<RunReply, Cause> {
+    let mut mark = Mark::new(script::MARK);
+    let mut commands = PackedPipeline::with_capacity(2);
+    if asks_info {
+        commands.push([&b"INFO"[..], b"server"], 0);
+    }
+    mark.pack_read(&mut commands);
+
+    let mut replies = call(connection, commands).await?;
+    let mut is_marked = match replies.pop() {
+        Some(Reply::Error(error)) if ErrorClass::of(error.code()) != ErrorClass::NoScript => {
+            return judge_error(now, error.to_cause());
+        }
+        Some(reply) => Mark::is_in(&reply),
+        None => return Ok(RunReply::Unsupported),
+    };
+
+    let text = match replies.pop() {
+        Some(Reply::Text(text)) => String::from_utf8_lossy(&text).into_owned(),
+        _ => String::new(),
+    };
+    let info = read_info(&text);
+
+    // With replicas, such a server saves its scripts in a snapshot. The mark of an earlier run may
+    // then be there, so only one counts that names this run.
+    if let Some(info) = &info
+        && saves_scripts(&text)
+    {
+        mark = Mark::new(&format!("{} -- {}", script::MARK, info.id));
+        is_marked = mark.read(connection).await?;
+    }
+
+    let report = RunReport {
+        asked_at: now,
+        info,
+        is_marked,
+    };
+    Ok(RunReply::Known(report, mark))
+}
+
+/// Succeeds if the peer replies anything to `PING`.
+pub(crate) async fn ping(connection: &impl Connection) -> Result<(), Cause> {
+    let mut commands = PackedPipeline::with_capacity(1);
+    commands.push([&b"PING"[..]], 0);
+    call(connection, commands).await.map(drop)
+}
+
+impl Mark {
+    fn new(script: &str) -> Self {
+        Self {
+            script: script.into(),
+            digest: redis::Script::new(script).get_hash().into(),
+        }
+    }
+
+    /// Returns whether the server has the mark.
+    pub(crate) async fn read(&self, connection: &impl Connection) -> Result<bool, Cause> {
+        let mut commands = PackedPipeline::with_capacity(1);
+        self.pack_read(&mut commands);
+
+        let replies = call(connection, commands).await?;
+        Ok(replies.first().is_some_and(Self::is_in))
+    }
+
+    /// Leaves the mark. If the server refuses that, other clients only wait for their own guard.
+    pub(crate) async fn leave(&self, connection: &impl Connection) -> Result<(), Cause> {
+        let mut commands = PackedPipeline::with_capacity(2);
+        commands.push([b"EVAL", self.script.as_bytes(), b"0"], 0);
+
+        // Clients without `INFO` do not know the run id.
+        if *self.script != *script::MARK {
+            commands.push([b"EVAL", script::MARK.as_bytes(), b"0"], 0);
+        }
+        call(connection, commands).await.map(drop)
+    }
+
+    /// Appends the command that reads the mark. It needs no permission besides `EVALSHA`.
+    pub(crate) fn pack_read(&self, out: &mut PackedPipeline) {
+        out.push([b"EVALSHA", self.digest.as_bytes(), b"0"], 0);
+    }
+
+    /// Returns whether the reply to a read shows that the server has the mark.
+    const fn is_in(reply: &Reply) -> bool {
+        !matches!(reply, Reply::Error(_))
+    }
+
+    /// Returns whether the reply to a read shows that the server lacks the mark.
+    pub(crate) fn is_missing_in(reply: &Reply) -> bool {
+        matches!(reply, Reply::Error(error) if ErrorClass::of(error.code()) == ErrorClass::NoScript)
+    }
+}
+
+/// Sends commands. The error is that of a connection which has ended without a reply.
+async fn call(connection: &impl Connection, commands: PackedPipeline) -> Result<Vec<Reply>, Cause> {
+    let error = match connection.call_all(commands).await {
+        Ok(values) => return Ok(values.into_iter().map(codec::reply).collect()),
+        Err(error) => error,
+    };
+
+    let cause = match codec::error_reply(&error) {
+        Ok(reply) => return Ok(vec![reply]),
+        Err(fault) => fault.cause().clone(),
+    };
+    let outage = cause.restated(CauseKind::Unreachable, cause.to_string());
+    Err(outage.with_step(Some(ConnectStep::Reply)))
+}
+
+/// Decides what an error in the reply to a read of the mark means.
+fn judge_error(asked_at: Instant, cause: Cause) -> Result<RunReply, Cause> {
+    match cause.code().map(ErrorClass::of) {
+        Some(ErrorClass::Unavailable) => Ok(RunReply::Unavailable { asked_at, cause }),
+        // Only another connection can help.
+        Some(ErrorClass::NoLogin) => Err(cause),
+        _ if cause.problem() == Problem::MaxClients => Err(cause),
+        _ => Ok(RunReply::Unsupported),
+    }
+}
+
+/// Reads the run id and the bounds of the uptime, if the server tells them.
+fn read_info(text: &str) -> Option<RunInfo> {
+    let (id, min_age) = codec::uptime(text).ok()?;
+    let fields = InfoFields(text);
+
+    // The uptime is the difference of two readings of a clock in whole seconds. So the server has
+    // started at most that long before the current second began.
+    let since_whole_second = match fields.number("server_time_usec") {
+        0 => Duration::from_secs(1),
+        micros => Duration::from_micros(micros % 1_000_000),
+    };
+    let uptime = Duration::from_secs(fields.number(UPTIME));
+
+    Some(RunInfo {
+        id: id.into(),
+        min_age,
+        max_age: uptime.saturating_add(since_whole_second),
+    })
+}
+
+/// Returns whether the server is older than Redis 7.
+fn saves_scripts(text: &str) -> bool {
+    let version = InfoFields(text).get("redis_version").unwrap_or_default();
+    let major = version.split('.').next().unwrap_or_default();
+    major.parse().is_ok_and(|major: u32| major < 7)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn age_has_both_bounds() {
+        let info = "run_id:a\r\nuptime_in_seconds:3\r\n";
+        let with_time = format!("{info}server_time_usec:1700000000250000\r\n");
+
+        for (text, max_millis) in [(info, 4_000), (&with_time, 3_250)] {
+            let run = read_info(text).unwrap();
+            assert_eq!(run.min_age, Duration::from_secs(2));
+            assert_eq!(run.max_age, Duration::from_millis(max_millis));
+        }
+        assert_eq!(read_info("uptime_in_seconds:3\r\n"), None);
+    }
+
+    /// Clients of all versions must find the marks of each other.
+    #[test]
+    fn mark_keeps_its_text() {
+        assert_eq!(script::MARK, "return 'redlock: open'");
+    }
+}

@@ -1,0 +1,104 @@
+//! Makes the queries of the short restart guard: the first one of a dial, and those that follow
+//! until the server grants leases.
+
+use std::sync::Arc;
+
+use redlock_core::{Cause, ConnectStep, Problem};
+
+use super::shared::Shared;
+use crate::redis::connect::{RunReply, ping, query_run};
+use crate::redis::rules::{GuardQuery, RunQueryPlan};
+use crate::redis::socket::{Connect, Connection};
+use crate::runtime::{Runtime, timeout};
+
+/// Opens a connection with `open`, and asks its server about its run if the plan says so.
+pub(super) async fn open_and_query<R: Connect, F>(
+    shared: &Shared<R>,
+    open: impl Fn() -> F,
+) -> Result<(R::Connection, Option<RunReply>), Cause>
+where
+    F: Future<Output = Result<R::Connection, Cause>>,
+{
+    let runtime = &shared.runtime;
+    let connection = open().await?;
+
+    let plan = shared.lock().machine.run_query_plan();
+    if plan == RunQueryPlan::Never {
+        return Ok((connection, None));
+    }
+    shared.lock().machine.on_querying();
+
+    let cause = match query(runtime, &connection, plan).await {
+        Ok(reply) => return Ok((connection, Some(reply))),
+        Err(cause) if plan == RunQueryPlan::First && is_closed_at_query(&cause) => cause,
+        Err(cause) => return Err(cause),
+    };
+
+    // Some proxies close the connection at a command without a key. A server that has failed, or a
+    // load balancer without a back end, would not reply to `PING` either.
+    let connection = open().await?;
+    if ping(&connection).await.is_err() {
+        return Err(cause);
+    }
+
+    match query(runtime, &connection, plan).await {
+        Ok(reply) => Ok((connection, Some(reply))),
+        Err(cause) if is_closed_at_query(&cause) => Ok((open().await?, Some(RunReply::Closes))),
+        Err(cause) => Err(cause),
+    }
+}
+
+/// Makes a query that the machine has asked for, and passes its result on.
+pub(super) async fn run<R: Connect>(
+    shared: Arc<Shared<R>>,
+    generation: u64,
+    connection: R::Connection,
+    planned: GuardQuery,
+) {
+    let runtime = &shared.runtime;
+    let (GuardQuery::Run(at, _) | GuardQuery::ReadMark(at, _) | GuardQuery::LeaveMark(at, _)) =
+        planned;
+    timeout::sleep_until(runtime, at).await;
+
+    let result = async {
+        let is_marked = match &planned {
+            GuardQuery::Run(_, plan) => {
+                let reply = query(runtime, &connection, *plan).await?;
+                shared.input(|machine, now| machine.on_run(now, generation, reply));
+                return Ok(());
+            }
+            GuardQuery::ReadMark(_, mark) => mark.read(&connection).await?,
+            GuardQuery::LeaveMark(_, mark) => {
+                mark.leave(&connection).await?;
+                true
+            }
+        };
+        shared.input(|machine, now| machine.on_mark(now, generation, is_marked));
+        Ok(())
+    };
+
+    let limit = shared.lock().machine.connect_timeout();
+    let deadline = runtime.now().saturating_add(limit);
+    match timeout::timeout_at(runtime, deadline, result).await {
+        Some(Ok(())) => {}
+        Some(Err(cause)) => {
+            shared.input(|machine, now| machine.on_guard_query_failed(now, generation, cause));
+        }
+        None => shared.input(|machine, now| machine.on_guard_query_late(now, generation)),
+    }
+}
+
+async fn query(
+    runtime: &impl Runtime,
+    connection: &impl Connection,
+    plan: RunQueryPlan,
+) -> Result<RunReply, Cause> {
+    let asks_info = plan != RunQueryPlan::WithoutInfo;
+    query_run(runtime.now(), connection, asks_info).await
+}
+
+/// Returns whether the peer has closed the connection without a reason.
+fn is_closed_at_query(cause: &Cause) -> bool {
+    let has_no_reason = matches!(cause.problem(), Problem::Other | Problem::Reset);
+    cause.step() == Some(ConnectStep::Reply) && has_no_reason
+}
