@@ -87,8 +87,8 @@ async fn refuse_queue(store: &mut Store, key: &str, before: &[NodeCounter]) -> R
     }
 
     let message = format!(
-        "{key:?} is the name of a queue, whose fencing tokens this command does not raise: give \
-         its workers the setting fencing_by_clock"
+        "{key:?} is the name of a queue, whose fencing tokens this command does not raise: they \
+         follow the clock, unless its workers turn fencing_by_clock off"
     );
     if counter.is_none() {
         return Err(Failure::new(

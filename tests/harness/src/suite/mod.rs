@@ -201,6 +201,28 @@ macro_rules! suite {
             ]
         }
         $crate::suite! { @module $adapter, $block_on,
+            server::new_server: [
+                #[ignore = "slow"] each_kind_of_call_waits_for_the_guard,
+                #[ignore = "slow"] guard_delays_only_the_first_client_of_a_server,
+                #[ignore = "slow"] guard_of_zero_delays_no_call_and_restores_no_key,
+                #[ignore = "slow"] call_waits_only_if_the_other_nodes_are_no_majority,
+            ]
+        }
+        $crate::suite! { @module $adapter, $block_on,
+            server::restore: [
+                #[ignore = "slow"] leases_outlast_a_crash,
+                #[ignore = "slow"] leases_outlast_a_server_that_is_reached_late,
+                #[ignore = "slow"] leases_outlast_a_long_load,
+                #[ignore = "slow"] leases_outlast_the_restart_of_all_nodes,
+                #[ignore = "slow"] leases_outlast_the_restart_of_a_primary,
+                #[ignore = "slow"] leases_outlast_a_crash_without_the_info_permission,
+                #[ignore = "slow"] lease_without_proof_is_lost_at_once,
+                #[ignore = "slow"] lease_that_ends_during_a_restart_leaves_no_key,
+                #[ignore = "slow"] restart_is_logged_once_with_its_leases,
+                #[ignore = "slow"] only_held_leases_cause_probes,
+            ]
+        }
+        $crate::suite! { @module $adapter, $block_on,
             server::restart_guard: [
                 #[ignore = "slow"] restart_guard_prevents_a_second_holder,
                 #[ignore = "slow"] server_without_the_info_right_does_not_vote,

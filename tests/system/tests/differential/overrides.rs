@@ -1,4 +1,4 @@
-//! The scripts of the second step and of a take-over, on each state of the lock and the counter.
+//! The scripts of the second step, a take-over and a restore, on each state of the lock and the counter.
 
 use redis::{Client, cmd};
 use redlock_core::{FencingToken, Instant, MemoryNode, MemoryScript, Override, Reply, script};
@@ -47,6 +47,13 @@ fn every_override_on_every_state() {
             What::ProposeTime,
             Name::Theirs,
             vec![&theirs, "60000", &number, &ours],
+        ),
+        (
+            script::RESTORE,
+            Override::Restore(Some(time)),
+            What::ProposeTime,
+            Name::Ours,
+            vec![&ours, "60000", &number],
         ),
     ];
     let values = || Value::all().map(|value| Some(value.0)).chain([None]);

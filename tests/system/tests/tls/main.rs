@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use redis::{Client, ClientTlsConfig, TlsCertificates};
 use redlock_driver::{Address, Cause, CauseKind, Config, Connect, Error, Manager, Node, Outcome};
-use redlock_tests::harness::{HANG_LIMIT, Server, Stopwatch, may_own_servers, wait_until};
+use redlock_tests::harness::{HANG_LIMIT, Primary, Server, Stopwatch, may_own_servers, wait_until};
+use redlock_tests::suite::server::restore::assert_leases_are_kept;
 use redlock_tests::tls::{Authority, Identity, TlsCluster, TlsServer};
 
 use self::slow::{late_step_is_named, slow_look_up_is_outlasted};
@@ -85,6 +86,16 @@ async fn client_certificates_are_sent<R: Connect + Default>() {
     for url in [server.url(), format!("{}?protocol=resp3", server.url())] {
         all_of_it::<R>(client(&url, &authority, Some(&identity)), &server).await;
     }
+}
+
+async fn leases_outlast_a_crash<R: Connect + Default>() {
+    let authority = Authority::new();
+    let server = TlsServer::start(&authority, &authority.identity("127.0.0.1"), false);
+    let client = client(&server.url(), &authority, None);
+
+    let connect = || Manager::<R>::single(client.clone(), config()).unwrap();
+    let servers = [Primary::clone(&server.server)];
+    assert_leases_are_kept(connect, &servers, move || server.server.restart()).await;
 }
 
 /// Acquires until the fault of the only node is one of the expected ones.
@@ -557,6 +568,7 @@ macro_rules! tests {
             client_certificates_are_sent,
             certificate_errors_are_reported,
             sentinels_are_reached_over_tls,
+            leases_outlast_a_crash,
             late_step_is_named,
             slow_look_up_is_outlasted,
             member_may_have_a_certificate_for_the_url_its_name_or_its_address,

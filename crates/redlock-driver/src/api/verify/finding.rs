@@ -122,8 +122,8 @@ pub enum FindingKind {
     ForgetsWhileSaving,
     /// The server does not report whether it loses locks when it restarts.
     MayForget,
-    /// The server may lose fencing counters, and then gives the same tokens again. Found only with
-    /// [`Trial::fencing`](super::Trial::fencing).
+    /// The server may lose fencing counters, so that tokens which do not follow the clock come again.
+    /// Found only with [`Trial::fencing`](super::Trial::fencing).
     MayLoseFencing,
     /// The server does not report a field that the restart guard needs, so it never gets a vote.
     RestartGuardUnsupported {

@@ -68,9 +68,9 @@ impl FindingKind {
                     .to_owned()
             }
             Self::ForgetsOnRestart { .. } | Self::ForgetsOnCrash { .. } | Self::ForgetsWhileSaving => {
-                "a restart_guard on all clients, above the longest ttl of any, prevents a second holder. It needs the \
-                 permission for INFO. Changing the server's persistence can \
-                 erase its keys or slow down other programs: see docs/operations.md#an-existing-redis"
+                "the restart guard keeps held leases, unless it is turned off. Queue items and hold_at_least need \
+                 persistence, and changing that can erase the server's keys or slow down other programs: see \
+                 docs/operations.md#an-existing-redis"
                     .to_owned()
             }
             Self::MayForget => {
@@ -84,9 +84,8 @@ impl FindingKind {
                     .to_owned()
             }
             Self::MayLoseFencing => {
-                "store tokens in 64 bits, and set fencing_by_clock, or run --fence-by-clock. They then still increase \
-                 if the clients' clocks agree. Only a Redis that keeps each write ends this warning: see \
-                 docs/fencing.md#what-must-the-nodes-do"
+                "tokens still increase if the clients' clocks agree, unless fencing_by_clock or --fence-by-clock is \
+                 turned off: see docs/fencing.md#what-must-the-nodes-do"
                     .to_owned()
             }
             Self::RestartGuardUnsupported { .. } => {
@@ -220,7 +219,7 @@ impl fmt::Display for FindingKind {
                 "may drop transactions of all programs when it restarts, and so lose fenced leases: this version \
                  loads its AOF as the user default, which may not write the keys of this check",
             ),
-            Self::MayLoseFencing => f.write_str("may lose fencing counters, and give the same tokens again"),
+            Self::MayLoseFencing => f.write_str("may lose fencing counters"),
             Self::RestartGuardUnsupported { field } => {
                 write!(f, "never gets a vote: restart_guard needs the field {field}, which its INFO does not have")
             }

@@ -37,12 +37,16 @@ pub(crate) struct Mark {
 
 /// Asks for the run id, the uptime and the mark, as a rule in one round trip.
 ///
+/// A shard of a cluster refuses all commands with keys for the first 2 s of its run, which would use
+/// up the guard. `shard_key` is any key that the user may access, to find that out.
+///
 /// # Errors
 /// The cause, if the connection broke or the server takes no commands on it.
 pub(crate) async fn query_run(
     now: Instant,
     connection: &impl Connection,
     asks_info: bool,
+    shard_key: Option<&str>,
 ) -> Result<RunReply, Cause> {
     let mut mark = Mark::new(script::MARK);
     let mut commands = PackedPipeline::with_capacity(2);
@@ -75,12 +79,40 @@ pub(crate) async fn query_run(
         is_marked = mark.read(connection).await?;
     }
 
+    if !is_marked
+        && let Some(key) = shard_key
+        && let Some(cause) = cluster_outage(connection, &mark, key).await?
+    {
+        return Ok(RunReply::Unavailable {
+            asked_at: now,
+            cause,
+        });
+    }
+
     let report = RunReport {
         asked_at: now,
         info,
         is_marked,
     };
     Ok(RunReply::Known(report, mark))
+}
+
+/// Returns the error of a shard whose cluster is down. It gives that for the keys of all shards.
+async fn cluster_outage(
+    connection: &impl Connection,
+    mark: &Mark,
+    key: &str,
+) -> Result<Option<Cause>, Cause> {
+    let mut commands = PackedPipeline::with_capacity(1);
+    let digest = mark.digest.as_bytes();
+    commands.push([b"EVALSHA", digest, b"1", key.as_bytes()], 0);
+
+    let Some(Reply::Error(error)) = call(connection, commands).await?.pop() else {
+        return Ok(None);
+    };
+    // The same code with another text says that only the slot of this key has no primary.
+    let is_down = error.code() == "CLUSTERDOWN" && error.message().contains("is down");
+    Ok(is_down.then(|| error.to_cause()))
 }
 
 /// Succeeds if the peer replies anything to `PING`.

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::mem;
+use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::{
@@ -28,6 +29,8 @@ pub(crate) struct RestartState<S> {
     changed_at: Option<Instant>,
     /// Set from a restart until it is logged, at the end of its guard.
     restores: Option<RestoreCount>,
+    /// The last result of [`any_key`](Self::any_key).
+    key: Option<Arc<str>>,
 
     watches: BTreeMap<RequestId, Entry<S>>,
     waiting_calls: BTreeMap<RequestId, Entry<S>>,
@@ -86,6 +89,7 @@ impl<S> RestartState<S> {
             follows_outage: false,
             changed_at: None,
             restores: None,
+            key: None,
             watches: BTreeMap::new(),
             waiting_calls: BTreeMap::new(),
             contact_at: Instant::EPOCH,
@@ -94,6 +98,15 @@ impl<S> RestartState<S> {
 
     pub(super) const fn plan(&self) -> RunQueryPlan {
         self.plan
+    }
+
+    /// Returns the key of a request, which the user may therefore access. Without any request, it is
+    /// the key of the last call.
+    pub(super) fn any_key(&mut self, waiting: Option<&Entry<S>>) -> Option<Arc<str>> {
+        if let Some(entry) = waiting.or_else(|| self.watches.values().next()) {
+            self.key = Some(Arc::clone(&entry.request.key));
+        }
+        self.key.clone()
     }
 
     pub(super) const fn on_dialled(&mut self, follows_outage: bool) {
@@ -132,7 +145,7 @@ impl<S> RestartState<S> {
                 self.on_change(now, change, out);
             }
             RunReply::Unavailable { asked_at, cause } => {
-                if cause.code() == Some("LOADING") {
+                if matches!(cause.code(), Some("LOADING" | "CLUSTERDOWN")) {
                     self.guard.on_not_serving(asked_at);
                 }
                 self.server = ServerState::Unavailable(cause);

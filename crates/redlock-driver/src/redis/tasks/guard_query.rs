@@ -9,7 +9,7 @@ use super::shared::Shared;
 use crate::redis::connect::{RunReply, ping, query_run};
 use crate::redis::rules::{GuardQuery, RunQueryPlan};
 use crate::redis::socket::{Connect, Connection};
-use crate::runtime::{Runtime, timeout};
+use crate::runtime::timeout;
 
 /// Opens a connection with `open`, and asks its server about its run if the plan says so.
 pub(super) async fn open_and_query<R: Connect, F>(
@@ -19,7 +19,6 @@ pub(super) async fn open_and_query<R: Connect, F>(
 where
     F: Future<Output = Result<R::Connection, Cause>>,
 {
-    let runtime = &shared.runtime;
     let connection = open().await?;
 
     let plan = shared.lock().machine.run_query_plan();
@@ -28,7 +27,7 @@ where
     }
     shared.lock().machine.on_querying();
 
-    let cause = match query(runtime, &connection, plan).await {
+    let cause = match query(shared, &connection, plan).await {
         Ok(reply) => return Ok((connection, Some(reply))),
         Err(cause) if plan == RunQueryPlan::First && is_closed_at_query(&cause) => cause,
         Err(cause) => return Err(cause),
@@ -41,7 +40,7 @@ where
         return Err(cause);
     }
 
-    match query(runtime, &connection, plan).await {
+    match query(shared, &connection, plan).await {
         Ok(reply) => Ok((connection, Some(reply))),
         Err(cause) if is_closed_at_query(&cause) => Ok((open().await?, Some(RunReply::Closes))),
         Err(cause) => Err(cause),
@@ -63,7 +62,7 @@ pub(super) async fn run<R: Connect>(
     let result = async {
         let is_marked = match &planned {
             GuardQuery::Run(_, plan) => {
-                let reply = query(runtime, &connection, *plan).await?;
+                let reply = query(&shared, &connection, *plan).await?;
                 shared.input(|machine, now| machine.on_run(now, generation, reply));
                 return Ok(());
             }
@@ -88,13 +87,15 @@ pub(super) async fn run<R: Connect>(
     }
 }
 
-async fn query(
-    runtime: &impl Runtime,
+async fn query<R: Connect>(
+    shared: &Shared<R>,
     connection: &impl Connection,
     plan: RunQueryPlan,
 ) -> Result<RunReply, Cause> {
+    let now = shared.runtime.now();
     let asks_info = plan != RunQueryPlan::WithoutInfo;
-    query_run(runtime.now(), connection, asks_info).await
+    let shard_key = shared.lock().machine.shard_key();
+    query_run(now, connection, asks_info, shard_key.as_deref()).await
 }
 
 /// Returns whether the peer has closed the connection without a reason.

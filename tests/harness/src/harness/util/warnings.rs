@@ -34,6 +34,15 @@ impl Warnings {
             .filter(|it| it.node == node && it.message.starts_with("node is"));
         about_node.map(|it| it.message.clone()).collect()
     }
+
+    /// Returns for each logged restart of this node how many leases were restored.
+    pub fn restarts_of(&self, node: &str) -> Vec<u64> {
+        let all = ALL.lock().unwrap();
+        let about_node = all[self.first..]
+            .iter()
+            .filter(|it| it.node == node && it.message == "server has restarted");
+        about_node.map(|it| it.restored).collect()
+    }
 }
 
 static ALL: Mutex<Vec<Warning>> = Mutex::new(Vec::new());
@@ -42,9 +51,16 @@ static ALL: Mutex<Vec<Warning>> = Mutex::new(Vec::new());
 struct Warning {
     node: String,
     message: String,
+    restored: u64,
 }
 
 impl Visit for Warning {
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        if field.name() == "restored" {
+            self.restored = value;
+        }
+    }
+
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         match field.name() {
             "node" => self.node = format!("{value:?}"),

@@ -1,11 +1,13 @@
 //! The steps of a node with the short restart guard.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Instant, Problem, Reply};
 
 use super::NodeMachine;
 use crate::redis::connect::RunReply;
+use crate::redis::rules::kind::NodeKind;
 use crate::redis::rules::outbox::{LeaveReason, Output};
 use crate::redis::rules::pipeline::{EndedTry, Entry};
 use crate::redis::rules::requests::waiting::WaitingCursor;
@@ -20,6 +22,14 @@ impl<S> NodeMachine<S> {
             Some(restarts) => restarts.plan(),
             None => RunQueryPlan::Never,
         }
+    }
+
+    /// Returns a key with which a query can find out whether a shard's cluster is down.
+    pub(crate) fn shard_key(&mut self) -> Option<Arc<str>> {
+        let (NodeKind::Shard(_), Some(restarts)) = (&self.kind, &mut self.restarts) else {
+            return None;
+        };
+        restarts.any_key(self.waiting.entries().front())
     }
 
     /// Returns whether held leases must reach the server soon after a restart.
