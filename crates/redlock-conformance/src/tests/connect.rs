@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use super::server::ThreadServer;
 use super::socket::{Dialler, SocketFlaw};
-use crate::run::run_all;
-use crate::{Check, Violation, check_connect, connect_checks};
+use crate::report::Violation;
+use crate::run::{Check, run_all};
+use crate::{check_connect, connect_checks};
 
 #[tokio::test]
 async fn correct_connections_pass() {

@@ -13,7 +13,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use crate::outcome::Failure;
-use crate::{Check, Report, check, checks};
+use crate::report::Report;
+use crate::run::Check;
+use crate::{check, checks};
 use crate::{run, watchdog};
 use wrong::{Kind, Wrong};
 

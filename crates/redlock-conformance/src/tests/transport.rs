@@ -13,7 +13,8 @@ use redlock_core::{
 use redlock_driver::{IntoNode as _, MemoryServer, Node, Transport};
 
 use super::wrong::{Kind, Wrong};
-use crate::{Check, check_transport, transport_checks};
+use crate::run::Check;
+use crate::{check_transport, transport_checks};
 
 /// The fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

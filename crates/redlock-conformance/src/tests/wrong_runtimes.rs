@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use super::wrong::{Kind, Wrong};
+use crate::checks;
+use crate::report::Violation;
 use crate::run::run_all;
-use crate::{Violation, checks};
 
 /// The real time that a check may take. On one kind of runtime, a check does not end.
 const fn limit(kind: Kind) -> Duration {
