@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redlock_driver::events::Event;
 use redlock_driver::topology::{TopologyReport, Trial};
-use redlock_driver::{Config, ConfigError, Error, Health, Holder, IntoNode, IntoResources, Stats};
+use redlock_driver::{Config, ConfigError, Error, Health, Holder, IntoNode, Stats};
 
 use crate::any_lock::AnyLock;
 use crate::background::{BackgroundThread, wait};
@@ -140,7 +140,7 @@ impl Manager {
     /// It takes 128 resources at most. For more, or for resources of several managers or slots, use
     /// [`Locks`](crate::Locks). The resources and the fencing key may have 256 KiB together. Beyond
     /// either limit, the acquire fails with [`ConfigError::TooMany`].
-    pub fn lock_all<M>(&self, resources: impl IntoResources<M>) -> Lock {
+    pub fn lock_all(&self, resources: impl IntoIterator<Item: AsRef<str>>) -> Lock {
         Lock::new(
             Arc::clone(&self.shared),
             self.shared.manager.lock_all(resources),
@@ -148,7 +148,7 @@ impl Manager {
     }
 
     /// Makes a lock for one of these resources, whichever is free. Nothing is sent yet.
-    pub fn lock_any<M>(&self, resources: impl IntoResources<M>) -> AnyLock {
+    pub fn lock_any(&self, resources: impl IntoIterator<Item: AsRef<str>>) -> AnyLock {
         AnyLock::new(
             Arc::clone(&self.shared),
             self.shared.manager.lock_any(resources),

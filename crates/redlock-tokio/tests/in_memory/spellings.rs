@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_tokio::{Config, Error, Lease, Lock, Locks, Manager, MemoryServer, PartError, Tokio};
+use redlock_tokio::{Config, Error, Lease, Locks, Manager, MemoryServer, PartError, Tokio};
 
 fn manager() -> Manager {
     Manager::single(MemoryServer::new(Tokio::default()), Config::default()).unwrap()
@@ -40,54 +40,18 @@ fn lists_of_names_are_borrowed() {
     );
 }
 
-/// The released states accept these, and a wider bound can make them ambiguous.
 #[test]
-fn types_of_names_are_inferred() {
-    let strings = ["a", "b"].map(String::from);
-    assert_eq!(manager().lock(strings[0].as_ref()).resource(), "a");
-    assert_names!(
-        strings.iter().map(AsRef::as_ref),
-        [strings[0].as_ref(), strings[1].as_ref()]
-    );
-    let lock_all: fn(&Manager, [String; 2]) -> Lock = Manager::lock_all;
-    assert_eq!(lock_all(&manager(), strings).resource(), "a");
-}
-
-#[test]
-fn generic_names_and_types_of_the_user_are_passed_on() {
+fn iterators_and_types_of_the_user_are_names() {
     struct Name(&'static str);
 
-    impl From<Name> for Arc<str> {
-        fn from(name: Name) -> Self {
-            name.0.into()
+    impl AsRef<str> for Name {
+        fn as_ref(&self) -> &str {
+            self.0
         }
     }
 
-    fn owned(names: impl IntoIterator<Item = impl Into<Arc<str>>> + Copy) {
-        assert_names!(names);
-    }
-
-    fn borrowed<'a, C>(names: &'a C)
-    where
-        &'a C: IntoIterator<Item: Into<Arc<str>>>,
-    {
-        assert_names!(names);
-    }
-
-    struct Pair;
-
-    impl IntoIterator for &Pair {
-        type Item = Name;
-        type IntoIter = std::array::IntoIter<Name, 2>;
-
-        fn into_iter(self) -> Self::IntoIter {
-            [Name("a"), Name("b")].into_iter()
-        }
-    }
-
-    assert_names!(&Pair, [Name("a"), Name("b")]);
-    owned(&Pair);
-    borrowed(&Pair);
+    let strings = ["a", "b"].map(String::from);
+    assert_names!(strings.iter(), strings.clone(), [Name("a"), Name("b")]);
 }
 
 /// This box converts from the same errors as `anyhow::Error`.

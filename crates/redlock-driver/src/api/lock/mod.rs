@@ -4,7 +4,6 @@ pub(super) mod acquire;
 pub(crate) mod failover_retry;
 mod node_support;
 mod part;
-mod resources;
 mod settings_rules;
 mod split_vote;
 mod tokens;
@@ -17,7 +16,6 @@ use std::{fmt, slice};
 use redlock_core::{Config, ConfigBuilder, Error, LeaseSpec, Renewal, Ticket};
 
 use self::acquire::Acquirer;
-pub use self::resources::IntoResources;
 use self::settings_rules::always_fenced;
 use crate::api::lease::{Lease, RunError};
 use crate::lease::LoggedCauses;

@@ -14,8 +14,8 @@ use futures_util::future::{join, join_all};
 use redlock_core::{Config, ConfigError, Error, Event, Instant, LeaseSpec};
 
 use crate::api::holder::{Holder, HolderReader, HolderWatch};
+use crate::api::lock::Lock;
 use crate::api::lock::acquire::Acquirer;
-use crate::api::lock::{IntoResources, Lock};
 use crate::api::locks::AnyLock;
 use crate::lease::{Context, Counters, Stats};
 use crate::node::{IntoNode, Node};
@@ -137,12 +137,12 @@ impl<R: Runtime> Manager<R> {
     /// more, or for resources of several managers or slots, hold their locks together with
     /// [`Locks`](crate::Locks). The resources and the fencing key may have 256 KiB together. Beyond
     /// either limit, the acquire fails with [`ConfigError::TooMany`].
-    pub fn lock_all<M>(&self, resources: impl IntoResources<M>) -> Lock<R> {
-        let resources = IntoResources::into_resources(resources);
+    pub fn lock_all(&self, resources: impl IntoIterator<Item: AsRef<str>>) -> Lock<R> {
+        let resources = resources.into_iter().map(|name| name.as_ref().into());
         Lock::for_all(
             Arc::clone(&self.inner.acquirer),
             self.inner.spec.clone(),
-            resources,
+            resources.collect(),
         )
     }
 
@@ -156,12 +156,8 @@ impl<R: Runtime> Manager<R> {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn lock_any<M>(&self, resources: impl IntoResources<M>) -> AnyLock<R> {
-        AnyLock::new(
-            IntoResources::into_resources(resources)
-                .into_iter()
-                .map(|resource| self.lock(resource)),
-        )
+    pub fn lock_any(&self, resources: impl IntoIterator<Item: AsRef<str>>) -> AnyLock<R> {
+        AnyLock::new(resources.into_iter().map(|name| self.lock(name.as_ref())))
     }
 
     /// Reads who holds `resource`, with one `GET` at each node. Returns `None` if no value has a
