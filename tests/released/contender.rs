@@ -10,7 +10,7 @@
 //! wait RESOURCE                     held, once a release has woken it
 //! extend MILLISECONDS               extended
 //! release                           released
-//! probe RESOURCE                    true if the nodes are usable, or false; from 9ec0e89 on
+//! probe RESOURCE                    true if the nodes are usable, or false
 //! contend NAME FILE RESOURCE...     acquires one lease after the other until the next line, and appends to FILE when
 //!                                   each of them begins and ends; then: done
 //! ```
@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{env, process};
 
-use redlock_tokio::{Config, Error, Lease, Lock, Manager};
+use redlock_tokio::{Config, Error, Lease, Lock, Manager, Renewal};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -32,24 +32,14 @@ type Failure = Box<dyn StdError + Send + Sync>;
 /// Long enough for a busy machine.
 const TTL: Duration = Duration::from_secs(60);
 
-/// Lets this program compile with the states that lack these methods. A type's own method takes precedence.
-#[allow(dead_code)]
-trait Missing {
-    async fn probe(&self, _resource: &str) -> Result<&Self, &'static str> {
-        Err("this version cannot probe")
-    }
-
-    fn is_usable(&self) -> bool {
-        false
-    }
-}
-
-impl Missing for Manager {}
-
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
     let urls: Vec<String> = env::args().skip(1).collect();
-    let config = Config::builder().ttl(TTL).build()?;
+    let config = Config::builder()
+        .ttl(TTL)
+        .auto_renew(Renewal::Off)
+        .fencing_by_clock(false)
+        .build()?;
     let manager = match urls.as_slice() {
         [url] => Manager::single(url, config)?,
         urls => Manager::redlock(urls, config)?,

@@ -13,9 +13,9 @@
 //! counts                          READY LATER CLAIMED FAILED COMPLETED
 //! failed                          the first item that was set aside: ID ATTEMPT
 //! revive ID, remove ID            true or false
-//! update ID PAYLOAD               the variant of `Added`; not with 2bf268d
-//! add_many ID...                  how many of these items are new; from 9ec0e89 on
-//! set_aside REASON                ends the claim: done; from 127be6e on
+//! update ID PAYLOAD               the variant of `Added`
+//! add_many ID...                  how many of these items are new
+//! set_aside REASON                ends the claim: done
 //! drop COUNT                      claims so many items, and drops their claims: done
 //! ```
 
@@ -23,30 +23,11 @@ use std::error::Error;
 use std::time::Duration;
 use std::{env, io, mem};
 
-use redlock_claims::{Added, Claim, Claims, Counts};
-use redlock_tokio::{Config, Manager, Renewal, Tokio};
+use redlock_claims::{Added, Claims, Counts};
+use redlock_tokio::{Config, Manager, Renewal};
 
 /// Long enough for a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
-
-/// Lets this program compile with the states that lack these methods. A type's own method takes precedence.
-#[allow(dead_code)]
-trait Missing {
-    async fn add_or_update(&self, _id: &str, _payload: &str) -> Result<(), &'static str> {
-        Err("this version cannot update an item")
-    }
-
-    async fn add_many(&self, _items: &[(&str, &str)]) -> Vec<Result<Added, &'static str>> {
-        vec![Err("this version cannot add many items")]
-    }
-
-    async fn set_aside(&self, _reason: &str) -> Result<(), &'static str> {
-        Err("this version cannot set an item aside")
-    }
-}
-
-impl<R> Missing for Claims<R> {}
-impl Missing for Claim<Tokio> {}
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {

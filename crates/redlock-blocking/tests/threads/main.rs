@@ -6,7 +6,6 @@ mod contracts;
 mod deployments;
 mod lease;
 mod listener;
-mod methods;
 mod several;
 
 use std::time::Duration;

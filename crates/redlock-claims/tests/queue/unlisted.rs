@@ -121,7 +121,7 @@ async fn item_of_a_deleted_claim_does_not_go_to_a_second_worker() {
     }
 }
 
-/// Stores ready items as a released state does: without a state, or with a time and no number.
+/// Stores ready items as formats 2 to 4 do: without a state, or with a time and no number.
 fn store_released(fixture: &Fixture, items: &[(String, &str)], state: Option<&str>) {
     let (mut fields, mut ready) = (cmd("HSET"), cmd("RPUSH"));
     fields.arg(fixture.key("items"));

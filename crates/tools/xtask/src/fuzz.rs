@@ -1,13 +1,14 @@
-//! `cargo xtask fuzz`: builds the fuzz targets with libFuzzer and runs them.
-//!
-//! This needs only a stable toolchain and a C++ compiler for libFuzzer. The compiler gets the flags for coverage that
-//! cargo-fuzz would pass.
+//! `cargo xtask fuzz`: runs each fuzz target with cargo-fuzz. This needs only a stable toolchain,
+//! and a C++ compiler for libFuzzer.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
-use std::{env, fs, io};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use crate::cargo::{Workspace, cargo, execute, output, show, workspace_root};
+use crate::cargo::{Workspace, cargo, execute, workspace_root};
+use crate::servers::Cache;
+
+const CARGO_FUZZ_VERSION: &str = "0.13.2";
 
 /// The options of the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,16 +61,11 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         }
         targets.retain(|target| target == chosen);
     }
-    if !has_compiler() {
-        return Err(
-            "no C++ compiler to build libFuzzer with; install g++ or clang, or name one in CXX"
-                .to_owned(),
-        );
-    }
-    execute(&mut build(&targets)?)?;
+
+    let program = provide_cargo_fuzz()?;
     targets
         .iter()
-        .try_for_each(|target| fuzz(target, options.seconds))
+        .try_for_each(|target| fuzz(&program, target, options.seconds))
 }
 
 /// Returns the names of the targets, sorted.
@@ -88,104 +84,49 @@ fn targets() -> Result<Vec<String>, String> {
     Ok(names)
 }
 
-fn build(targets: &[String]) -> Result<Command, String> {
-    let mut command = cargo(&["build", "--locked", "--package", "redlock-fuzz"]);
-    command.args(PROFILE.iter().flat_map(|setting| ["--config", setting]));
-    // With a target triple, cargo does not pass the flags to build scripts and macros.
-    command
-        .args(["--features", "libfuzzer", "--target", &host()?])
-        .env("RUSTFLAGS", COVERAGE);
-    command.args(targets.iter().flat_map(|target| ["--bin", target]));
-    Ok(command)
-}
+/// Builds and runs a target. It starts with the committed corpus and the inputs that earlier runs
+/// found.
+fn fuzz(cargo_fuzz: &Path, target: &str, seconds: u32) -> Result<(), String> {
+    let found = Workspace::read()?
+        .target_directory()
+        .join("fuzz/corpus")
+        .join(target);
+    fs::create_dir_all(&found).map_err(|error| format!("{}: {error}", found.display()))?;
 
-/// Runs a target that is built. It starts with the committed corpus and the inputs that earlier runs found.
-fn fuzz(target: &str, seconds: u32) -> Result<(), String> {
-    let target_directory = Workspace::read()?.target_directory();
-    let [found, artifacts] =
-        ["corpus", "artifacts"].map(|kind| target_directory.join("fuzz").join(kind).join(target));
-    for folder in [&found, &artifacts] {
-        fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
-    }
-    let mut command = Command::new(target_directory.join(host()?).join("debug").join(target));
+    let mut command = Command::new(cargo_fuzz);
     command.current_dir(workspace_root());
-    // An input that takes 10 s counts as a failure.
+    // Sanitizers need a nightly toolchain, and the crates have no unsafe code.
+    command.args(["run", "--sanitizer=none", "--features=libfuzzer"]);
+    // Targets run at 70 to 90 % of their speed in the release profile, and take half of the time to build.
+    command.arg("--dev").env("CARGO_PROFILE_DEV_OPT_LEVEL", "1");
+    command.env("CARGO_INCREMENTAL", "0");
+    // New inputs go to the first folder.
+    command
+        .arg(target)
+        .arg(found)
+        .arg(format!("fuzz/corpus/{target}"));
+
     command.args([
+        "--",
         "-verbosity=0",
         "-print_funcs=0",
         "-print_final_stats=1",
-        "-timeout=10",
-        "-max_len=512",
     ]);
+    // An input that takes 10 s counts as a failure.
+    command.args(["-timeout=10", "-max_len=512"]);
     command.arg(format!("-max_total_time={seconds}"));
-    command.arg(format!("-artifact_prefix={}/", artifacts.display()));
-    command.arg(&found).arg(format!("fuzz/corpus/{target}"));
-    run_target(&mut command).map_err(|error| {
-        format!(
-            "{error}\nThe input is in {}. Once its cause is removed, it belongs into fuzz/corpus/{target}, where \
-             every test run replays it.",
-            artifacts.display()
-        )
-    })
+    execute(&mut command)
 }
 
-/// Runs a target and prints its output, without the dictionary that libFuzzer recommends.
-fn run_target(command: &mut Command) -> Result<(), String> {
-    let shown = show(command);
-    println!("$ {shown}");
-    let failed = |error: io::Error| format!("`{shown}` cannot be run: {error}");
-    let mut child = command.stderr(Stdio::piped()).spawn().map_err(failed)?;
-    let output = child.stderr.take().map(BufReader::new);
-    let lines = output
-        .into_iter()
-        .flat_map(|output| output.split(b'\n'))
-        .map_while(Result::ok);
-    let lines = lines.map(|line| String::from_utf8_lossy(&line).into_owned());
-    without_dictionary(lines, |line| println!("{line}"));
-    match child.wait().map_err(failed)? {
-        status if status.success() => Ok(()),
-        status => Err(format!("`{shown}`: {status}")),
-    }
+/// Returns the path of cargo-fuzz. Builds it into the cache if it is missing there.
+fn provide_cargo_fuzz() -> Result<PathBuf, String> {
+    let package = format!("cargo-fuzz@{CARGO_FUZZ_VERSION}");
+    let folder = Cache::of_the_environment()?.folder(&package, |folder| {
+        let mut install = cargo(&["install", "--locked", "--debug", &package, "--root"]);
+        execute(install.arg(folder))
+    })?;
+    Ok(folder.join("bin/cargo-fuzz"))
 }
-
-fn without_dictionary(lines: impl Iterator<Item = String>, mut pass_on: impl FnMut(&str)) {
-    let mut in_dictionary = false;
-    for line in lines {
-        in_dictionary |= line.starts_with("###### Recommended dictionary");
-        if !in_dictionary {
-            pass_on(&line);
-        }
-        in_dictionary &= !line.starts_with("###### End of recommended dictionary");
-    }
-}
-
-/// Returns the target triple of this machine.
-fn host() -> Result<String, String> {
-    let version = output(&mut cargo(&["-vV"]))?;
-    let host = version.lines().find_map(|line| line.strip_prefix("host: "));
-    host.map(str::to_owned)
-        .ok_or_else(|| format!("no host in the output of `cargo -vV`:\n{version}"))
-}
-
-fn has_compiler() -> bool {
-    let compiler = env::var_os("CXX").unwrap_or_else(|| "c++".into());
-    let mut version = Command::new(compiler);
-    version
-        .arg("--version")
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
-    version.status().is_ok_and(|status| status.success())
-}
-
-/// Changes to the `dev` profile. Targets run at 70 to 90 % of their speed in the release profile, and take half of the
-/// time to build.
-const PROFILE: [&str; 2] = ["profile.dev.opt-level=1", "profile.dev.incremental=false"];
-
-/// Flags that count the edges taken, and report the operands of comparisons to the fuzzer.
-const COVERAGE: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
-     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
-     -Cllvm-args=-sanitizer-coverage-trace-compares --cfg fuzzing";
 
 #[cfg(test)]
 mod tests {
@@ -232,17 +173,6 @@ mod tests {
                 "{target}"
             );
         }
-    }
-
-    #[test]
-    fn recommended_dictionary_is_not_printed() {
-        let output = "seed\n###### Recommended dictionary. ######\n\"1\" # Uses: 2\n\
-                    ###### End of recommended dictionary. ######\nstat";
-        let mut shown = Vec::new();
-        without_dictionary(output.lines().map(str::to_owned), |line| {
-            shown.push(line.to_owned());
-        });
-        assert_eq!(shown, ["seed", "stat"]);
     }
 
     #[test]

@@ -13,17 +13,17 @@ use redlock_tests::harness::wait_until;
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// A running program, which is killed when this is dropped.
-pub struct Program {
+pub(crate) struct Program {
     child: Child,
     lines: Receiver<String>,
 }
 
 impl Program {
-    pub fn start(path: impl AsRef<OsStr>, arguments: &[String]) -> Self {
+    pub(crate) fn start(path: impl AsRef<OsStr>, arguments: &[String]) -> Self {
         Self::spawn(Command::new(path).args(arguments))
     }
 
-    pub fn spawn(command: &mut Command) -> Self {
+    pub(crate) fn spawn(command: &mut Command) -> Self {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command
             .spawn()
@@ -41,33 +41,33 @@ impl Program {
 
     /// Waits for the next line of its output.
     #[track_caller]
-    pub fn line(&self) -> String {
+    pub(crate) fn line(&self) -> String {
         self.lines.recv_timeout(LIMIT).expect("another line")
     }
 
     /// Waits for a line that contains `part`.
     #[track_caller]
-    pub fn await_line(&self, part: &str) {
+    pub(crate) fn await_line(&self, part: &str) {
         while !self.line().contains(part) {}
     }
 
     /// Writes a line to its input.
-    pub fn tell(&mut self, line: &str) {
-        writeln!(self.child.stdin.as_ref().unwrap(), "{line}").unwrap();
+    pub(crate) fn tell(&mut self, line: &str) {
+        writeln!(self.child.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
 
     /// Writes a line to its input, and returns the next line of its output.
     #[track_caller]
-    pub fn ask(&mut self, line: &str) -> String {
+    pub(crate) fn ask(&mut self, line: &str) -> String {
         self.tell(line);
         self.line()
     }
 
-    pub fn is_running(&mut self) -> bool {
+    pub(crate) fn is_running(&mut self) -> bool {
         self.child.try_wait().unwrap().is_none()
     }
 
-    pub fn interrupt(&self) {
+    pub(crate) fn interrupt(&self) {
         let sent = Command::new("kill")
             .args(["-INT", &self.child.id().to_string()])
             .status();
@@ -76,7 +76,7 @@ impl Program {
 
     /// Closes its input, waits for its end, and panics if it fails.
     #[track_caller]
-    pub fn finish(mut self) {
+    pub(crate) fn finish(mut self) {
         drop(self.child.stdin.take());
         let mut status = None;
         wait_until("the program has ended", LIMIT, || {

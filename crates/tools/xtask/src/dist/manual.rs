@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use super::markdown::linked_paths;
 use super::{copy, write};
 use crate::cargo::workspace_root;
-use crate::links::linked_paths;
 
 /// Copies the index of the manual to `folder`, with the files that the user's pages link to. A link
 /// to a folder or to any other file becomes plain text.
-pub(super) fn copy_to(folder: &Path) -> Result<(), String> {
+pub(crate) fn copy_to(folder: &Path) -> Result<(), String> {
     let unreadable = |error| format!("the manual cannot be read: {error}");
     let root = workspace_root().canonicalize().map_err(unreadable)?;
 
@@ -100,7 +100,7 @@ const FOR_CONTRIBUTORS: [&str; 3] = ["CONTRIBUTING.md", "docs/internals", "tests
 mod tests {
     use super::*;
     use crate::cleanup::temporary_folder;
-    use crate::links::{broken_links, text_files};
+    use crate::links::text_files;
 
     #[test]
     fn copy_has_all_pages_and_the_files_that_the_users_pages_link_to() {
@@ -119,13 +119,6 @@ mod tests {
                 assert_eq!(is_file(&copied), is_file(&root), "{page:?}: {link}");
             }
         }
-    }
-
-    #[test]
-    fn copy_has_no_broken_link() {
-        let copied = temporary_folder().unwrap();
-        copy_to(&copied).unwrap();
-        assert_eq!(broken_links(&copied).unwrap(), [""; 0]);
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! `cargo xtask dist`: makes an archive with a static `redlock`, the manual, man pages, completions and licences.
 
 mod licences;
-mod manual;
+pub(crate) mod manual;
+mod markdown;
 
 use std::fs;
 use std::path::{Path, PathBuf};

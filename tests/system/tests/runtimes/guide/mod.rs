@@ -53,11 +53,7 @@ fn tests_of_the_reader_print_what_the_chapter_shows() {
     let [(_, printed)] = commands(&page);
     let mut tests = std::process::Command::new(std::env::current_exe().unwrap());
     let output = tests
-        .args([
-            "guide::testing::",
-            "--skip=released_guide",
-            "--test-threads=1",
-        ])
+        .args(["guide::testing::", "--test-threads=1"])
         .output()
         .unwrap();
     let output = String::from_utf8(output.stdout)
