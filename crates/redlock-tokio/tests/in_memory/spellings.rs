@@ -51,7 +51,7 @@ fn iterators_and_types_of_the_user_are_names() {
     }
 
     let strings = ["a", "b"].map(String::from);
-    assert_names!(strings.iter(), strings.clone(), [Name("a"), Name("b")]);
+    assert_names!(strings.iter(), [Name("a"), Name("b")]);
 }
 
 /// This box converts from the same errors as `anyhow::Error`.
