@@ -5,7 +5,6 @@ pub(crate) mod failover_retry;
 pub(crate) mod guard_retry;
 mod node_support;
 mod part;
-mod resources;
 mod settings_rules;
 mod split_vote;
 mod tokens;
@@ -19,7 +18,6 @@ use redlock_core::{Config, ConfigBuilder, Error, LeaseSpec, Renewal, Ticket};
 
 use self::acquire::Acquirer;
 use self::guard_retry::across_restart_guard;
-pub use self::resources::IntoResources;
 use self::settings_rules::always_fenced;
 use crate::api::lease::{Lease, RunError};
 use crate::lease::LoggedCauses;

@@ -24,7 +24,7 @@ async fn assert_is_not_guarded<R: Adapter>(connect: impl AsyncFn() -> (Manager<R
     while delays.len() < 10 {
         let (manager, _servers) = connect().await;
         let (lease, took) = timed(manager.lock(key("job")).try_acquire()).await;
-        lease.unwrap();
+        drop(lease.unwrap());
         if took < GUARD {
             return;
         }
