@@ -1,13 +1,15 @@
 //! The line of a pool of `lock_any` on real servers. Its shares and its times are checked in
 //! simulated time, and in the bench.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use redlock_tests::harness::{
     Cluster, HANG_LIMIT, SentinelDeployment, Server, may_own_servers, own_servers, wait_until,
 };
-use redlock_tokio::{Config, ConfigBuilder, Error, Lease, Manager};
+use redlock_tokio::{AnyLock, Config, ConfigBuilder, Error, Lease, Manager};
+use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -201,11 +203,9 @@ async fn place_is_given_up_after_a_cancellation_and_by_close() {
     assert!(matches!(waiter.await.unwrap(), Err(Error::Closed)));
 }
 
-#[test]
-fn place_is_given_up_before_the_runtime_of_its_caller_goes_idle() {
-    let Some(servers) = own_servers(1) else {
-        return;
-    };
+/// Calls `wait` with a runtime of one thread, and a pool whose resources are all taken. Frees one
+/// of them when the caller has a place that lasts for over 10 s, as it does after its first renewal.
+fn with_lasting_place(servers: &[Server], wait: impl FnOnce(Runtime, AnyLock)) {
     let server = &servers[0];
     for slot in slots() {
         server.set(&slot, "another client");
@@ -215,20 +215,50 @@ fn place_is_given_up_before_the_runtime_of_its_caller_goes_idle() {
     let runtime = runtime.enable_all().build().unwrap();
     let any = manager(&[server.url()], patient()).lock_any(slots());
 
-    // After its first renewal, the place lasts for over 10 s.
     let is_renewed = |place: &String| server.pttl(place) > 10_000;
-    let _lease = std::thread::scope(|scope| {
+    std::thread::scope(|scope| {
         scope.spawn(|| {
             wait_until("the place is renewed", HANG_LIMIT, || {
-                places(&servers).iter().any(is_renewed)
+                places(servers).iter().any(is_renewed)
             });
             server.del("lock:slot:3");
         });
-        runtime.block_on(any.acquire_within(HANG_LIMIT)).unwrap()
+        wait(runtime, any);
     });
+}
 
+fn await_empty_line(servers: &[Server]) {
     wait_until("the place is gone", Duration::from_secs(8), || {
-        places(&servers).is_empty()
+        places(servers).is_empty()
+    });
+}
+
+#[test]
+fn place_is_given_up_before_the_runtime_of_its_caller_goes_idle() {
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
+
+    with_lasting_place(&servers, |runtime, any| {
+        let _lease = runtime.block_on(any.acquire_within(HANG_LIMIT)).unwrap();
+        await_empty_line(&servers);
+    });
+}
+
+#[test]
+fn place_is_given_up_before_a_task_blocks_its_runtime() {
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
+    let servers = Arc::new(servers);
+
+    with_lasting_place(&servers, |runtime, any| {
+        let servers = Arc::clone(&servers);
+        let task = runtime.spawn(async move {
+            let _lease = any.acquire_within(HANG_LIMIT).await.unwrap();
+            await_empty_line(&servers);
+        });
+        runtime.block_on(task).unwrap();
     });
 }
 

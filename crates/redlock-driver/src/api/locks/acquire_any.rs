@@ -201,15 +201,7 @@ impl<R: Runtime> Choice<'_, R> {
         }
 
         let acquired = self.search(&member).await;
-
-        // The caller may block its runtime next, or let it go idle. So the tasks that give up the
-        // place run first: it would hold up the other managers until it expires.
-        let has_place = member.is_in_line();
-        drop(member);
-        if has_place {
-            timeout::yield_now().await;
-        }
-
+        member.leave(self.runtime).await;
         acquired
     }
 

@@ -21,10 +21,10 @@ use self::search_rules::{AttemptResult, Candidate, Search};
 use self::shared::{CallerStep, PoolCaller};
 use self::task::Pool;
 use crate::node::Node;
-use crate::runtime::{Runtime, fork, lock};
+use crate::runtime::{Runtime, fork, lock, timeout};
 use crate::wait::between_processes::fairness_rules::Start;
 use crate::wait::between_processes::line::Lines;
-use crate::wait::times::retry_delay;
+use crate::wait::times::{MAX_WAIT_TO_LEAVE, retry_delay};
 
 /// The pools in which callers of one manager search.
 pub(crate) struct Pools {
@@ -162,9 +162,18 @@ impl PoolMember<'_> {
         Some(self.attempt(candidate))
     }
 
-    /// Whether the manager has a place in the pool's line.
-    pub(crate) fn is_in_line(&self) -> bool {
-        self.pool.search().read(Search::is_in_line)
+    /// Leaves the search. The last caller also waits until the manager's place is given up.
+    ///
+    /// The caller may block its runtime next, or let it go idle. The place would then hold up the
+    /// other managers until it expires.
+    pub(crate) async fn leave(self, runtime: &impl Runtime) {
+        let pool = Arc::clone(&self.pool);
+        drop(self);
+
+        if let Some(given_up) = pool.search().take_given_up() {
+            let deadline = runtime.now().saturating_add(MAX_WAIT_TO_LEAVE);
+            timeout::timeout_in_task(runtime, deadline, given_up).await;
+        }
     }
 
     /// Returns the failure for a caller whose time is over, once the pool has been searched or if

@@ -41,9 +41,10 @@ impl<'a> PoolPlace<'a> {
     /// Waits for one turn after the other. Resolves if no node keeps the line.
     pub(super) async fn run(self, runtime: &impl Runtime) {
         loop {
-            let mut place = self
-                .lines
-                .join_for_pool(runtime, self.name, self.operation_timeout);
+            let (mut place, given_up) =
+                self.lines
+                    .join_for_pool(runtime, self.name, self.operation_timeout);
+            self.search.set_given_up(given_up);
             self.report(LineEvent::Join);
 
             let Some(end) = poll_fn(|cx| self.poll_turn(runtime, &mut place, cx)).await else {

@@ -13,6 +13,7 @@ use redlock_core::Error;
 use super::line_rules::LineEvent;
 use super::search_rules::{AttemptResult, Candidate, Search};
 use crate::runtime::{WakeOnDrop, lock};
+use crate::wait::between_processes::line::GivenUp;
 
 /// A [`Search`] behind a mutex. Each change wakes the caller whose turn it is then.
 pub(super) struct SharedSearch(Mutex<PoolState>);
@@ -28,6 +29,8 @@ struct PoolState {
     task_waker: Option<Waker>,
     /// The leases that the task has not taken yet.
     leases: Vec<LeaseEnd>,
+    /// For the last place that the task has taken in the line.
+    given_up: Option<GivenUp>,
 }
 
 /// Resolves to the index of its resource when a lease of one of the callers ends.
@@ -65,6 +68,7 @@ impl SharedSearch {
             has_task: false,
             task_waker: None,
             leases: Vec::new(),
+            given_up: None,
         }))
     }
 
@@ -197,6 +201,20 @@ impl SharedSearch {
             state.search.on_line_event(LineEvent::PlaceEnded);
             state.search.wake_idle(woken);
         });
+    }
+
+    pub(super) fn set_given_up(&self, given_up: GivenUp) {
+        lock(&self.0).given_up = Some(given_up);
+    }
+
+    /// Returns the signal of the last place if the search is closed. Until then, other callers need
+    /// the place.
+    pub(super) fn take_given_up(&self) -> Option<GivenUp> {
+        let mut state = lock(&self.0);
+        if !state.is_closed {
+            return None;
+        }
+        state.given_up.take()
     }
 
     /// Cancels the idle callers, and ends the task.

@@ -14,7 +14,7 @@ use redlock_core::{Cause, CauseKind, ErrorClass, Instant, NodeId};
 use tracing::debug;
 
 use self::place::PositionSender;
-pub(crate) use self::place::{Place, Position};
+pub(crate) use self::place::{GivenUp, Place, Position};
 use self::redis_place::ScriptPlace;
 pub(crate) use self::redis_place::wake_line;
 use crate::log_target;
@@ -77,7 +77,9 @@ impl Lines {
         key: &Arc<str>,
         operation_timeout: Duration,
     ) -> Place {
-        self.spawn_place(runtime, key, operation_timeout, None)
+        let (positions, place) = place::channel();
+        self.spawn_place(runtime, key, operation_timeout, positions, None);
+        place
     }
 
     /// Joins the line of a pool. [`left`](Self::left) waits for this place only on its own runtime.
@@ -86,7 +88,7 @@ impl Lines {
         runtime: &R,
         name: &Arc<str>,
         operation_timeout: Duration,
-    ) -> Place {
+    ) -> (Place, GivenUp) {
         let entry: RuntimeId = Arc::new(runtime.here());
 
         let mut pool_places = lock(&self.pool_places);
@@ -94,7 +96,10 @@ impl Lines {
         pool_places.push(Arc::downgrade(&entry));
         drop(pool_places);
 
-        self.spawn_place(runtime, name, operation_timeout, Some(entry))
+        let (mut positions, place) = place::channel();
+        let given_up = positions.subscribe_to_given_up();
+        self.spawn_place(runtime, name, operation_timeout, positions, Some(entry));
+        (place, given_up)
     }
 
     /// Spawns the task of a place, which owns its entry in `pool_places`, if it has one.
@@ -103,10 +108,9 @@ impl Lines {
         runtime: &R,
         key: &Arc<str>,
         operation_timeout: Duration,
+        mut positions: PositionSender,
         pool_entry: Option<RuntimeId>,
-    ) -> Place {
-        let (mut positions, place) = place::channel();
-
+    ) {
         let other_places = self.places.fetch_add(1, Ordering::AcqRel);
         let lines = Arc::clone(self);
         let counted = OnDrop::new(move || {
@@ -114,7 +118,7 @@ impl Lines {
         });
         if other_places >= MAX_PLACES {
             // The place ends with its sender, so the caller waits without a line.
-            return place;
+            return;
         }
 
         let lines = Arc::clone(self);
@@ -130,7 +134,6 @@ impl Lines {
 
         // Without a runtime the task is dropped, which ends the place.
         let _ = fork::spawn(runtime, task);
-        place
     }
 
     /// Keeps a place at one node after the other, until it is dropped or all nodes have failed.

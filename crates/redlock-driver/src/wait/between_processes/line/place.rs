@@ -32,7 +32,12 @@ pub(crate) struct Place {
 pub(super) struct PositionSender {
     latest: Arc<Latest>,
     alive: oneshot::Sender<()>,
+    /// Is dropped when the place is given up.
+    given_up: Option<oneshot::Sender<()>>,
 }
+
+/// Resolves when the node has the request that gives up a place, or the task of the place has ended.
+pub(crate) type GivenUp = oneshot::Receiver<()>;
 
 /// The reports that the caller has not taken yet.
 #[derive(Default)]
@@ -49,6 +54,7 @@ pub(super) fn channel() -> (PositionSender, Place) {
     let sender = PositionSender {
         latest: Arc::clone(&latest),
         alive,
+        given_up: None,
     };
     (sender, Place { latest, ended })
 }
@@ -63,6 +69,17 @@ impl PositionSender {
     pub(super) fn send_free(&self) {
         self.latest.is_free.store(true, Ordering::Release);
         self.latest.waker.wake();
+    }
+
+    pub(super) fn subscribe_to_given_up(&mut self) -> GivenUp {
+        let (sender, receiver) = oneshot::channel();
+        self.given_up = Some(sender);
+        receiver
+    }
+
+    /// Reports that the node has the request that gives up the place.
+    pub(super) fn send_given_up(&mut self) {
+        self.given_up = None;
     }
 
     pub(super) fn is_dropped(&self) -> bool {

@@ -16,7 +16,7 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::{BoxFuture, Either, select};
+use futures_util::future::{BoxFuture, Either, join, select};
 use redlock_core::{Cause, CauseKind, Fault, Instant, NodeId, Reply};
 
 use super::place::PositionSender;
@@ -92,7 +92,12 @@ impl<R: Runtime> ScriptPlace<R> {
         let has_left = match self.number() {
             // The place never got a number, so there is none to give up.
             None => true,
-            Some(number) if result.is_ok() => self.leave(number).await.is_ok(),
+            Some(number) if result.is_ok() => {
+                // `join` polls in this order, and the first poll gives the request to the node.
+                let report = async { positions.send_given_up() };
+                let (left, ()) = join(self.leave(number), report).await;
+                left.is_ok()
+            }
             // The node has just failed, so the caller does not wait for another call to it.
             Some(_) => false,
         };
