@@ -8,8 +8,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use redlock_driver::{
-    Cause, CauseKind, ClaimCall, ClaimScripts, Config, Fault, Instant, Manager, NodeState, Outcome,
-    QuorumError, Reply, Runtime, ScriptCall, ScriptRunner, Token, Ttl,
+    Cause, CauseKind, ClaimCall, ClaimScripts, Config, Fault, Instant, Manager, Reply, Runtime,
+    ScriptCall, ScriptRunner, Token, Ttl,
 };
 
 use crate::item::Item;
@@ -77,28 +77,6 @@ impl<R: Runtime> Queue<R> {
 
     pub(crate) fn next_due(&self) -> Option<Instant> {
         *self.next_due.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Replaces a timeout with the reason why the server is down. The end of a claim waits for the
-    /// next connection, so its caller does not get the errors of the attempts to connect.
-    pub(crate) fn explain(&self, mut replies: QuorumError) -> QuorumError {
-        let is_timeout = |cause: &Cause| cause.kind() == CauseKind::Timeout;
-
-        for (node, health) in replies.nodes.iter_mut().zip(self.parent.health().nodes()) {
-            let is_late = match &node.outcome {
-                Outcome::Fault(fault) => is_timeout(fault.cause()),
-                outcome => matches!(outcome, Outcome::Silent { .. }),
-            };
-
-            if let NodeState::Down { cause, .. } = health.state()
-                && is_late
-                && !is_timeout(cause)
-            {
-                node.outcome = Outcome::Fault(Fault::Unknown(cause.clone()));
-            }
-        }
-
-        replies
     }
 
     /// Keeps the item from the reply to a claim in `tokens`, where the caller collects it.

@@ -188,6 +188,14 @@ impl NotAcquired {
                 }
         )
     }
+
+    /// Returns the message without its first words, `not acquired`. For the log of
+    /// `redlock-driver`, and not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn explanation(&self) -> impl fmt::Display {
+        NotAcquiredText(self)
+    }
 }
 
 impl From<QuorumError> for NotAcquired {
@@ -201,38 +209,72 @@ impl From<QuorumError> for NotAcquired {
 impl core::error::Error for NotAcquired {}
 
 impl fmt::Display for NotAcquired {
-    /// Writes the reason, the replies of the nodes, or both if one does not repeat the other.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { reason, quorum } = self;
-        // The takeover of a ticket is the only acquire that is reported as an extension.
-        if quorum.operation == Operation::Extend {
-            f.write_str("not taken over: ")?;
-            return match reason {
-                NotAcquiredReason::Taken
-                | NotAcquiredReason::Unreachable
-                | NotAcquiredReason::Mixed => quorum.write_as(Wording::TAKE_OVER, f),
-                // The replies do not show the other reasons, such as a quorum that came too late.
-                _ => write!(f, "{reason}"),
-            };
-        }
+        let lead = match NotAcquiredForm::of(self) {
+            NotAcquiredForm::TakeOver => "",
+            NotAcquiredForm::ReasonAndReplies | NotAcquiredForm::WaitAndReply => "not acquired, ",
+            NotAcquiredForm::Reply | NotAcquiredForm::Reason => "not acquired: ",
+        };
+        write!(f, "{lead}{}", self.explanation())
+    }
+}
 
-        if quorum.nodes.len() > 1 {
-            return write!(f, "not acquired, {reason}: {quorum}");
+/// What the message of a [`NotAcquired`] says: the reason, the replies of the nodes, or both if one
+/// does not repeat the other.
+enum NotAcquiredForm {
+    TakeOver,
+    ReasonAndReplies,
+    WaitAndReply,
+    Reply,
+    Reason,
+}
+
+impl NotAcquiredForm {
+    fn of(failure: &NotAcquired) -> Self {
+        // The takeover of a ticket is the only acquire that is reported as an extension.
+        if failure.quorum.operation == Operation::Extend {
+            return Self::TakeOver;
+        }
+        if failure.quorum.nodes.len() > 1 {
+            return Self::ReasonAndReplies;
         }
 
         // With one node, its reply is the reason, unless it said yes.
-        match reason {
+        match failure.reason {
             NotAcquiredReason::Taken
             | NotAcquiredReason::Unreachable
-            | NotAcquiredReason::Mixed => {
-                write!(f, "not acquired: {quorum}")
-            }
+            | NotAcquiredReason::Mixed => Self::Reply,
             NotAcquiredReason::WaitedInVain {
                 seen: Obstacle::Taken | Obstacle::Unreachable,
-            } => {
-                write!(f, "not acquired, waited in vain: {quorum}")
+            } => Self::WaitAndReply,
+            _ => Self::Reason,
+        }
+    }
+}
+
+/// The result of [`NotAcquired::explanation`].
+struct NotAcquiredText<'a>(&'a NotAcquired);
+
+impl fmt::Display for NotAcquiredText<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let NotAcquired { reason, quorum } = self.0;
+
+        match NotAcquiredForm::of(self.0) {
+            NotAcquiredForm::TakeOver => {
+                f.write_str("not taken over: ")?;
+                match reason {
+                    NotAcquiredReason::Taken
+                    | NotAcquiredReason::Unreachable
+                    | NotAcquiredReason::Mixed => quorum.write_as(Wording::TAKE_OVER, f),
+                    // The replies do not show the other reasons, such as a quorum that came too
+                    // late.
+                    _ => write!(f, "{reason}"),
+                }
             }
-            _ => write!(f, "not acquired: {reason}"),
+            NotAcquiredForm::ReasonAndReplies => write!(f, "{reason}: {quorum}"),
+            NotAcquiredForm::WaitAndReply => write!(f, "waited in vain: {quorum}"),
+            NotAcquiredForm::Reply => write!(f, "{quorum}"),
+            NotAcquiredForm::Reason => write!(f, "{reason}"),
         }
     }
 }

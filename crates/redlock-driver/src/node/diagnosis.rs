@@ -16,6 +16,7 @@ use redlock_core::{
 use super::Node;
 use crate::redis::Endpoint;
 use crate::redis::connect::{CONNECT_TIMEOUT, QueryDial, speaks_resp, speaks_tls};
+use crate::request::NodeState;
 use crate::runtime::{Runtime, timeout};
 
 impl Node {
@@ -163,11 +164,35 @@ impl Node {
         }
         (completed != *cause).then_some(completed)
     }
+
+    /// Replaces the timeout of the end of a claim with the reason why its server is down. That end
+    /// waits for the next connection, so it does not get the errors of the attempts to connect.
+    fn explain_end_of_claim(&self, now: Instant, outcome: &mut Outcome) {
+        let is_late = match outcome {
+            Outcome::Silent { .. } => true,
+            Outcome::Fault(fault) => fault.cause().kind() == CauseKind::Timeout,
+            Outcome::Yes | Outcome::No | Outcome::NotAwaited => false,
+        };
+
+        if is_late
+            && let Some(claims) = self.peek_backend().and_then(|backend| backend.as_claims())
+            && let Some((NodeState::Down { cause, .. }, _)) = claims.node().health(now)
+            && cause.kind() != CauseKind::Timeout
+        {
+            *outcome = Outcome::Fault(Fault::Unknown(cause));
+        }
+    }
 }
 
 /// Completes the timeouts in an event of the lease on `key`. A silent node of which more is known
 /// gets a fault. `lag` is how long after its deadline the operation has ended.
-pub(crate) fn explain_timeouts(nodes: &[Node], key: &str, lag: Duration, event: &mut Event) {
+pub(crate) fn explain_timeouts(
+    nodes: &[Node],
+    key: &str,
+    now: Instant,
+    lag: Duration,
+    event: &mut Event,
+) {
     // `is_write` says that replicas must confirm the operation, which a release does not need.
     let (report, is_write) = match event {
         Event::AcquireFailed(cause) | Event::AttemptFailed { cause, .. } => {
@@ -180,6 +205,7 @@ pub(crate) fn explain_timeouts(nodes: &[Node], key: &str, lag: Duration, event: 
         // The other events have no reports of nodes.
         _ => return,
     };
+    let is_release = !is_write;
 
     for (node, report) in nodes.iter().zip(&mut report.nodes) {
         let complete = |cause: &Cause| {
@@ -201,6 +227,10 @@ pub(crate) fn explain_timeouts(nodes: &[Node], key: &str, lag: Duration, event: 
                 }
             }
             Outcome::Yes | Outcome::No | Outcome::NotAwaited => {}
+        }
+
+        if is_release {
+            node.explain_end_of_claim(now, &mut report.outcome);
         }
     }
 }

@@ -285,6 +285,57 @@ fn waiting_worker_logs_another_cause() {
 }
 
 #[test]
+fn failed_end_of_a_claim_is_logged_with_the_cause_of_its_error() {
+    simulate(1, 1, 1, async |world, managers| {
+        let queue = Claims::new(&managers[0], NAME).unwrap();
+        queue.add("a", "").await.unwrap();
+        let claim = queue.claim_within(DAY).await.unwrap().unwrap();
+
+        let log = Log::record(Level::WARN);
+        begin(world, NodeFault::Restart, 1, SHORT);
+        pause(100).await;
+        let error = claim.complete().await.unwrap_err().to_string();
+        let cause = error.strip_prefix("not known to be released: ").unwrap();
+        assert!(cause.contains("refused"), "{cause}");
+
+        let mut lines = log.take();
+        lines.retain(|line| line.starts_with("WARN not known to be released"));
+        assert!(
+            matches!(&lines[..], [line] if line.contains(cause)),
+            "{lines:#?}"
+        );
+    });
+}
+
+#[test]
+fn cause_does_not_repeat_its_message() {
+    for nodes in [1, 3] {
+        simulate(nodes, 1, 1, async |world, managers| {
+            let lease = managers[0].lock("a").acquire().await.unwrap();
+            let lock = managers[0].lock("b");
+
+            let log = Log::record(Level::INFO);
+            begin(world, NodeFault::Restart, nodes, SHORT);
+            pause(100).await;
+            lock.try_acquire().await.unwrap_err();
+            lock.acquire_within(duration(1_000)).await.unwrap_err();
+            lease.extend(duration(SHORT)).await.unwrap_err();
+
+            let lines = log.take();
+            for (message, calls) in [("not acquired", 2), ("not extended", 1)] {
+                let lines = Vec::from_iter(lines.iter().filter(|line| line.contains(message)));
+                assert_eq!(lines.len(), calls, "{lines:#?}");
+
+                for line in lines {
+                    assert_eq!(line.matches(message).count(), 1, "{line}");
+                    assert!(line.contains("refused"), "{line}");
+                }
+            }
+        });
+    }
+}
+
+#[test]
 fn search_on_a_cluster_has_one_line_for_each_outage_of_a_shard() {
     let on_cluster = |scenario: &mut Scenario| {
         scenario.is_cluster = true;
