@@ -57,8 +57,8 @@ fn serial_a_lost_quorum_stops_the_command_before_the_lease_expires() {
     );
 }
 
-/// Returns how late the command was stopped: the time from the loss of the quorum to SIGTERM, minus five
-/// sixths of the ttl.
+/// Returns how late the command was stopped: the time from the loss of the quorum to SIGTERM,
+/// minus five sixths of the ttl.
 fn lose_quorum() -> Duration {
     let nodes = servers(3);
     let (resource, files) = (unique("cli:quorum"), Files::new());
