@@ -15,8 +15,8 @@ pub(crate) const MOMENT: Duration = Duration::from_millis(1);
 /// do not each cost a new place.
 pub(super) const SHORTEST_TURN: Duration = Duration::from_millis(10);
 
-/// How long the last caller of a pool waits until its place is given up. That needs no reply, unless
-/// the place is just being taken or renewed. A slow node must then not delay the caller's lease.
+/// How long the last caller of a pool waits until its place is given up. That needs no reply,
+/// unless the place is just being taken or renewed. A slow node must then not delay the lease.
 pub(super) const MAX_WAIT_TO_LEAVE: Duration = Duration::from_millis(10);
 
 /// The time between two attempts of a caller behind others, in case the first in line cannot

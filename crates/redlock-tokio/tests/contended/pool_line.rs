@@ -204,7 +204,7 @@ async fn place_is_given_up_after_a_cancellation_and_by_close() {
 }
 
 /// Calls `wait` with a runtime of one thread, and a pool whose resources are all taken. Frees one
-/// of them when the caller has a place that lasts for over 10 s, as it does after its first renewal.
+/// of them when the caller has a place that lasts for over 10 s, as after its first renewal.
 fn with_lasting_place(servers: &[Server], wait: impl FnOnce(Runtime, AnyLock)) {
     let server = &servers[0];
     for slot in slots() {

@@ -36,7 +36,7 @@ pub(super) struct PositionSender {
     given_up: Option<oneshot::Sender<()>>,
 }
 
-/// Resolves when the node has the request that gives up a place, or the task of the place has ended.
+/// Resolves when the node has the request that gives up a place, or the place's task has ended.
 pub(crate) type GivenUp = oneshot::Receiver<()>;
 
 /// The reports that the caller has not taken yet.
