@@ -5,12 +5,10 @@ use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use redlock_tokio::{Config, Error, Manager, Renewal};
+use redlock_tokio::{Config, Error, Manager};
 
 async fn ship_order(manager: &Manager, order: i64) -> anyhow::Result<()> {
-    let lock = manager
-        .lock(format!("lock:{{orders}}:{order}")) // such as lock:{orders}:42
-        .auto_renew(Renewal::ThirdOfTtl);
+    let lock = manager.lock(format!("lock:{{orders}}:{order}")); // such as lock:{orders}:42
     // If the client disconnects, the task keeps the lease until the work has ended.
     let task = tokio::spawn(async move {
         lock.run(async |_lease| tokio::time::sleep(Duration::from_secs(5)).await)

@@ -51,7 +51,7 @@ impl AnyLock {
         }
     }
 
-    /// Renews the lease in the background while it is held, also while its thread is busy.
+    /// Sets when the lease is renewed, as [`Lock::auto_renew`](crate::Lock::auto_renew) does.
     pub fn auto_renew(self, renewal: impl Into<Renewal>) -> Self {
         Self {
             lock: self.lock.auto_renew(renewal),

@@ -28,14 +28,11 @@ use crate::lost::Lost;
 /// # Examples
 ///
 /// ```no_run
-/// use redlock_blocking::{Error, Manager, Renewal};
+/// use redlock_blocking::{Error, Manager};
 ///
 /// # fn store(_page: u32, _token: redlock_blocking::FencingToken) {}
 /// fn export(manager: &Manager) -> Result<(), Error> {
-///     let lock = manager
-///         .lock("lock:export")
-///         .auto_renew(Renewal::ThirdOfTtl)
-///         .fencing("lock:export:fence");
+///     let lock = manager.lock("lock:export").fencing("lock:export:fence");
 ///     let lease = lock.acquire()?;
 ///     let token = lease.require_fencing_token()?;
 ///

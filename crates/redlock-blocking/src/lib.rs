@@ -6,16 +6,16 @@
 //! | type | what it is | begin with |
 //! | --- | --- | --- |
 //! | **[`Manager`]** | the connections. Make one, and clone it | [`single`](Manager::single), [`redlock`](Manager::redlock), [`lock`](Manager::lock), [`close`](Manager::close) |
-//! | **[`Lock`]** | a resource and its settings | [`run`](Lock::run), [`acquire`](Lock::acquire), [`auto_renew`](Lock::auto_renew), [`fencing`](Lock::fencing) |
+//! | **[`Lock`]** | a resource and its settings | [`run`](Lock::run), [`acquire`](Lock::acquire), [`ttl`](Lock::ttl), [`fencing`](Lock::fencing) |
 //! | **[`Lease`]** | a lock that is held | [`check`](Lease::check), [`lost`](Lease::lost), [`extend`](Lease::extend), [`release`](Lease::release) |
 //!
 //! ```no_run
-//! use redlock_blocking::{Config, Manager, Renewal};
+//! use redlock_blocking::{Config, Manager};
 //!
 //! # fn copy(shard: u32) -> Result<u64, std::io::Error> { Ok(shard.into()) }
 //! # fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
 //! let manager = Manager::single("redis://127.0.0.1:6379", Config::default())?;
-//! let lock = manager.lock("lock:nightly-report").auto_renew(Renewal::ThirdOfTtl);
+//! let lock = manager.lock("lock:nightly-report");
 //! let rows = lock.run(|lease| {
 //!     let mut rows = 0;
 //!     for shard in 0..8 {

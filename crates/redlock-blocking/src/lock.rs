@@ -25,9 +25,9 @@ use crate::lease::Lease;
 /// wait longer, use [`run_within`](crate::Lock::run_within) or
 /// [`acquire_within`](crate::Lock::acquire_within).
 ///
-/// **A lease expires** after its [`ttl`](crate::Lock::ttl), 30 seconds by default, unless you turn
-/// on [`auto_renew`](crate::Lock::auto_renew). The settings start as those of the manager. The
-/// acquire reports an invalid one, before anything is sent.
+/// **A lease renews itself** until it is released or dropped. If its holder crashes, it expires
+/// after its [`ttl`](crate::Lock::ttl), 30 seconds by default. The settings start as those of the
+/// manager. The acquire reports an invalid one, before anything is sent.
 ///
 /// **A lock is not reentrant.** A second acquire competes with the first, even on the same `Lock`
 /// and in the same thread, and fails with "locked by another client". If a function needs a lease
@@ -37,12 +37,12 @@ use crate::lease::Lease;
 ///
 /// ```no_run
 /// use std::time::Duration;
-/// use redlock_blocking::{Error, Manager, Renewal};
+/// use redlock_blocking::{Error, Manager};
 ///
 /// # fn write_report() {}
 /// /// Waits up to a minute for its turn. The lease is renewed for as long as the work takes.
 /// fn report(manager: &Manager) -> Result<(), Error> {
-///     let lock = manager.lock("lock:report").auto_renew(Renewal::ThirdOfTtl);
+///     let lock = manager.lock("lock:report");
 ///     lock.run_within(Duration::from_secs(60), |_lease| write_report())?;
 ///     Ok(())
 /// }
@@ -145,8 +145,9 @@ impl Lock {
         }
     }
 
-    /// Renews the lease in the background while it is held, also while its thread is busy. A
-    /// duration is the interval; [`Renewal`] has other choices.
+    /// Sets when the lease is renewed, which happens also while its thread is busy. A duration is the
+    /// interval. The default is a third of the ttl, and with [`Renewal::Off`] the lease ends with
+    /// its ttl.
     pub fn auto_renew(self, renewal: impl Into<Renewal>) -> Self {
         Self {
             lock: self.lock.auto_renew(renewal),

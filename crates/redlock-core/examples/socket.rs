@@ -29,7 +29,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     let address = std::env::args().nth(1).ok_or("usage: socket IP:PORT")?;
     let config = Config::builder()
         .ttl(Duration::from_secs(10))
-        .auto_renew(Duration::from_secs(1)) // the interval; without it, nothing is renewed
+        .auto_renew(Duration::from_secs(1)) // the interval; by default a third of the ttl
         .operation_timeout(TIMEOUT)
         .build()?;
     let node_names = [address.as_str().into()];

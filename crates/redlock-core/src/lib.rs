@@ -26,7 +26,8 @@
 //! prevents damage then.
 //!
 //! A node that restarts without its data within a ttl has forgotten what it granted, and so has a
-//! replica that is promoted before it received a lock. [`Quarantine`] protects against the first.
+//! replica that is promoted before it received a lock. [`Quarantine`] protects against the first. The
+//! default restart guard, in which holders set their keys again, needs the connections of our adapters.
 //!
 //! # What a driver adds for some leases
 //!
@@ -38,7 +39,7 @@
 //! | with fencing, unless it has one node and `fencing_by_clock(false)` | call [`set_wall_clock`](LeaseMachine::set_wall_clock) before each acquire, and send the [proposal](CommandExtras::proposal) |
 //! | on [several resources](LeaseSpec::for_resources) | send all [keys](CommandExtras::resources), with the scripts for several keys, and pass arrays on as [`Reply::Array`] |
 //! | with [`hold_at_least`](ConfigBuilder::hold_at_least) | if a command is a [`delayed_release`](LeaseMachine::delayed_release), send [`script::DELAYED_RELEASE`] in place of its intent |
-//! | with [`restart_guard`](ConfigBuilder::restart_guard) | read the server's uptime on each new connection, and ask a [`Quarantine`] before each command |
+//! | with a long [`restart_guard`](ConfigBuilder::restart_guard) | read the server's uptime on each new connection, and ask a [`Quarantine`] before each command |
 //! | with [`replicas`](ConfigBuilder::replicas) | send `WAIT` behind each write, and pass a [`Fault`] if too few replicas confirm it |
 //! | with [`wake_on_release`](ConfigBuilder::wake_on_release) | watch the key, and call [`handle_hint`](LeaseMachine::handle_hint) when it may be gone |
 //!

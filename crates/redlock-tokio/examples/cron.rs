@@ -17,7 +17,7 @@ use std::error::Error as StdError;
 use std::process::{self, ExitCode};
 use std::time::{Duration, SystemTime, SystemTimeError, UNIX_EPOCH};
 
-use redlock_tokio::{Config, Error, Lock, Manager, Renewal};
+use redlock_tokio::{Config, Error, Lock, Manager};
 use tokio::signal::ctrl_c;
 use tokio::time::sleep;
 
@@ -30,7 +30,6 @@ async fn example() -> Result<(), Box<dyn StdError>> {
         // After a crash, no process can run the job for this long. It must be over before the next tick.
         .ttl(PERIOD / 4)
         // Renews the lease every third of the ttl while the process lives.
-        .auto_renew(Renewal::ThirdOfTtl)
         // A job that hangs must not keep the lease. After this time the job is dropped and the lease ends. Until then
         // ticks are skipped, so two jobs never overlap.
         .max_hold(PERIOD * 3)

@@ -10,7 +10,7 @@ use std::env;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use redlock_tokio::{Config, Error, LockLost, Manager, NotAcquiredReason, Renewal};
+use redlock_tokio::{Config, Error, LockLost, Manager, NotAcquiredReason};
 use tokio::time::sleep;
 
 async fn example(url: &str) -> Result<(), Error> {
@@ -23,7 +23,6 @@ async fn example(url: &str) -> Result<(), Error> {
     let lock = manager
         .lock("lock:quickstart:{report}")
         .ttl(Duration::from_secs(2))
-        .auto_renew(Renewal::ThirdOfTtl)
         .fencing("lock:quickstart:{report}:fence");
 
     // `try_acquire` makes one attempt, `acquire` a few, and `acquire_within` as many as fit into the given time.

@@ -15,7 +15,7 @@ use std::env;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use redlock_tokio::{AnyLock, Config, Error, Lease, Lock, Manager, MemoryServer, Renewal, Tokio};
+use redlock_tokio::{AnyLock, Config, Error, Lease, Lock, Manager, MemoryServer, Tokio};
 use tokio::time::{Instant, sleep};
 
 /// The most readers at a time. It must be the same in all programs, or a writer misses some readers.
@@ -33,11 +33,9 @@ impl ReadWriteLock {
         // The braces keep the keys together on a Redis Cluster.
         let slots = || (0..SLOTS).map(|slot| format!("lock:{{{name}}}:slot:{slot}"));
         Self {
-            gate: manager
-                .lock(format!("lock:{{{name}}}:gate"))
-                .auto_renew(Renewal::ThirdOfTtl),
-            one_slot: manager.lock_any(slots()).auto_renew(Renewal::ThirdOfTtl),
-            all_slots: manager.lock_all(slots()).auto_renew(Renewal::ThirdOfTtl),
+            gate: manager.lock(format!("lock:{{{name}}}:gate")),
+            one_slot: manager.lock_any(slots()),
+            all_slots: manager.lock_all(slots()),
         }
     }
 

@@ -7,15 +7,15 @@
 //! | type | what it is | begin with |
 //! | --- | --- | --- |
 //! | **[`Manager`]** | the connections. Make one, and clone it | [`single`](Manager::single), [`redlock`](Manager::redlock), [`lock`](Manager::lock), [`close`](Manager::close) |
-//! | **[`Lock`]** | a resource and its settings | [`run`](Lock::run), [`acquire`](Lock::acquire), [`auto_renew`](Lock::auto_renew), [`fencing`](Lock::fencing) |
+//! | **[`Lock`]** | a resource and its settings | [`run`](Lock::run), [`acquire`](Lock::acquire), [`ttl`](Lock::ttl), [`fencing`](Lock::fencing) |
 //! | **[`Lease`]** | a lock that is held | [`run`](Lease::run), [`lost`](Lease::lost), [`extend`](Lease::extend), [`release`](Lease::release) |
 //!
 //! ```no_run
-//! use redlock_tokio::{Config, Lease, Lock, Manager, Renewal};
+//! use redlock_tokio::{Config, Lease, Lock, Manager};
 //!
 //! # async fn example() -> Result<(), redlock_tokio::Error> {
 //! let manager = Manager::single("redis://127.0.0.1:6379", Config::default())?;
-//! let lock: Lock = manager.lock("lock:orders:42").auto_renew(Renewal::ThirdOfTtl);
+//! let lock: Lock = manager.lock("lock:orders:42");
 //!
 //! let work = async |_lease: &Lease| { /* work that is dropped if the lease is lost */ };
 //! let result = lock.run(work).await;
@@ -119,9 +119,9 @@ pub type Manager = redlock_driver::Manager<Tokio>;
 /// wait longer, use [`run_within`](crate::Lock::run_within) or
 /// [`acquire_within`](crate::Lock::acquire_within).
 ///
-/// **A lease expires** after its [`ttl`](crate::Lock::ttl), 30 seconds by default, unless you turn
-/// on [`auto_renew`](crate::Lock::auto_renew). The settings start as those of the manager. The
-/// acquire reports an invalid one, before anything is sent.
+/// **A lease renews itself** until it is released or dropped. If its holder crashes, it expires
+/// after its [`ttl`](crate::Lock::ttl), 30 seconds by default. The settings start as those of the
+/// manager. The acquire reports an invalid one, before anything is sent.
 ///
 /// **A lock is not reentrant.** A second acquire competes with the first, even on the same `Lock`
 /// and in the same task, and fails with "locked by another client". If a function needs a lease
@@ -131,12 +131,12 @@ pub type Manager = redlock_driver::Manager<Tokio>;
 ///
 /// ```no_run
 /// use std::time::Duration;
-/// use redlock_tokio::{Error, Manager, Renewal};
+/// use redlock_tokio::{Error, Manager};
 ///
 /// # async fn write_report() {}
 /// /// Waits up to a minute for its turn. The lease is renewed for as long as the work takes.
 /// async fn report(manager: &Manager) -> Result<(), Error> {
-///     let lock = manager.lock("lock:report").auto_renew(Renewal::ThirdOfTtl);
+///     let lock = manager.lock("lock:report");
 ///     lock.run_within(Duration::from_secs(60), async |_lease| write_report().await).await?;
 ///     Ok(())
 /// }
@@ -177,14 +177,11 @@ pub type Lock = redlock_driver::Lock<Tokio>;
 /// # Examples
 ///
 /// ```no_run
-/// use redlock_tokio::{Error, Manager, Renewal};
+/// use redlock_tokio::{Error, Manager};
 ///
 /// # async fn store(_page: u32, _token: redlock_tokio::FencingToken) {}
 /// async fn export(manager: &Manager) -> Result<(), Error> {
-///     let lock = manager
-///         .lock("lock:export")
-///         .auto_renew(Renewal::ThirdOfTtl)
-///         .fencing("lock:export:fence");
+///     let lock = manager.lock("lock:export").fencing("lock:export:fence");
 ///     let lease = lock.acquire().await?;
 ///     let token = lease.require_fencing_token()?;
 ///

@@ -164,7 +164,7 @@ fn fields(config: &Config) -> Vec<(String, String)> {
 fn settings_and_methods_are_read_from_the_library() {
     let config = Config::builder()
         .attempts(7)
-        .fencing_by_clock(true)
+        .fencing_by_clock(false)
         .build()
         .unwrap();
     let changed: Vec<_> = changed_settings(&config).collect();
@@ -172,7 +172,7 @@ fn settings_and_methods_are_read_from_the_library() {
         changed,
         [
             ("attempts", "7".to_owned()),
-            ("fencing_by_clock", "true".to_owned())
+            ("fencing_by_clock", "Some(false)".to_owned())
         ]
     );
     assert!(settings().any(|name| name == "hold_at_least"));

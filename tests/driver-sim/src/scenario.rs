@@ -320,6 +320,8 @@ impl Scenario {
         }
         if self.has(Feature::Renewal) && choices.one_in(2) {
             settings = settings.auto_renew(self.renewal(choices));
+        } else {
+            settings = settings.auto_renew(Renewal::Off);
         }
         if choices.one_in(4) {
             settings = settings.renew_attempts(choices.one_of(&[1, 2]));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock_tokio::{Error, Lease, Manager, Renewal};
+use redlock_tokio::{Error, Lease, Manager};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -16,7 +16,6 @@ const INTERVAL: Duration = Duration::from_secs(60 * 60);
 pub(crate) async fn run(manager: &Manager) -> Result<(), Error> {
     let lock = manager
         .lock("lock:reminders")
-        .auto_renew(Renewal::ThirdOfTtl)
         .configure(|settings| settings.hold_at_least(INTERVAL));
 
     loop {

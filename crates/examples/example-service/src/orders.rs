@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::extract::{Path, State};
 use deadpool_postgres::Pool;
-use redlock_tokio::{Lease, Lock, Manager, Renewal, RunError};
+use redlock_tokio::{Lease, Lock, Manager, RunError};
 use tokio::time::sleep;
 use tokio_util::task::TaskTracker;
 use tracing::{Instrument as _, info, warn};
@@ -16,12 +16,7 @@ pub(crate) fn lock_of(manager: &Manager, order: i64) -> Lock {
     manager
         .lock(format!("lock:{{orders}}:{order}")) // such as lock:{orders}:42
         .shared_fencing("lock:{orders}:fence")
-        .auto_renew(Renewal::ThirdOfTtl)
-        .configure(|settings| {
-            settings
-                .fencing_by_clock(true)
-                .max_hold(Duration::from_secs(60))
-        })
+        .configure(|settings| settings.max_hold(Duration::from_secs(60)))
 }
 
 pub(crate) async fn ship(

@@ -429,8 +429,8 @@ impl From<LossReason> for Error {
 
 /// The nodes cannot give the kind of fencing token that the lock asks for.
 ///
-/// On etcd, the cause is `fencing_by_clock`, so turn that off. A transport of your own gets this
-/// error for `fencing_by_clock` and for fencing in Redlock mode, unless it implements
+/// On etcd, the cause is `fencing_by_clock(true)`, so leave that out. A transport of your own gets
+/// this error for that setting and for fencing in Redlock mode, unless it implements
 /// `send_with_extras` and returns true from `supports_extras`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 #[expect(

@@ -44,7 +44,7 @@ macro_rules! lock_methods {
 | [`acquire_within(patience).await`](redlock_driver::Lock::acquire_within) | acquires a lease with as many attempts as fit into this time |
 | [`try_acquire().await`](redlock_driver::Lock::try_acquire) | acquires a lease with one attempt |
 | [`ttl(duration)`](redlock_driver::Lock::ttl) | sets the time after which a lease expires if it is not renewed |
-| [`auto_renew(renewal)`](redlock_driver::Lock::auto_renew) | renews the lease automatically while it is held |
+| [`auto_renew(renewal)`](redlock_driver::Lock::auto_renew) | sets when the lease is renewed, or turns that off |
 | [`fencing(key)`](redlock_driver::Lock::fencing) | takes a fencing token with each lease |
 | [`shared_fencing(key)`](redlock_driver::Lock::shared_fencing) | does so from a counter that several resources share |
 | [`hold_at_least(span)`](redlock_driver::Lock::hold_at_least) | keeps the resource locked for this long, even if the lease is released before |
@@ -125,7 +125,7 @@ macro_rules! any_lock_methods {
 | [`acquire_within(patience).await`](redlock_driver::AnyLock::acquire_within) | waits this long for the first resource that is released |
 | [`try_acquire().await`](redlock_driver::AnyLock::try_acquire) | acquires a lease with one attempt for each resource |
 | [`ttl(duration)`](redlock_driver::AnyLock::ttl) | sets the time after which a lease expires if it is not renewed |
-| [`auto_renew(renewal)`](redlock_driver::AnyLock::auto_renew) | renews the lease automatically while it is held |
+| [`auto_renew(renewal)`](redlock_driver::AnyLock::auto_renew) | sets when the lease is renewed, or turns that off |
 | [`fencing(key)`](redlock_driver::AnyLock::fencing) | takes a fencing token with each lease |
 | [`shared_fencing(key)`](redlock_driver::AnyLock::shared_fencing) | does so from a counter that several resources share |
 | [`hold_at_least(span)`](redlock_driver::AnyLock::hold_at_least) | keeps the resource locked for this long, even if the lease is released before |

@@ -135,7 +135,11 @@ impl State {
                 sentinel: Some(Sentinel::default()),
                 ..Server::default()
             },
-            _ => Server::default(),
+            // An earlier client has left the mark of the restart guard.
+            _ => Server {
+                scripts: vec![Script::Mark],
+                ..Server::default()
+            },
         };
         let has_digest = traces || Digest::folder().is_some();
 

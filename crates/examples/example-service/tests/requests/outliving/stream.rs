@@ -14,7 +14,7 @@ use axum::middleware::{Next, from_fn};
 use axum::routing::get;
 use futures_util::{StreamExt as _, stream};
 use redlock_tests::harness::{HANG_LIMIT, own_servers, wait_until};
-use redlock_tokio::{Config, Error, Lease, Lock, Manager, MemoryServer, Renewal, Tokio};
+use redlock_tokio::{Config, Error, Lease, Lock, Manager, MemoryServer, Tokio};
 use tokio::time::sleep;
 
 use super::{HttpServer, patient_manager, status_of};
@@ -152,7 +152,7 @@ async fn stream_fails_at_its_end_if_the_key_is_gone_since_the_last_renewal() {
 
 fn renewed_lock(server: &MemoryServer) -> Lock {
     let manager = Manager::single(server, Config::default()).unwrap();
-    manager.lock(RESOURCE).auto_renew(Renewal::ThirdOfTtl)
+    manager.lock(RESOURCE)
 }
 
 fn body_without_lease() -> Body {
