@@ -175,6 +175,7 @@ pub(crate) fn command(participants: &Participants, request: &Request) -> String 
                 participants.token_name(ticket)
             )
         }
+        Some(Override::Restore(_)) => format!("{name} {id} restore {token}{ttl}"),
         None => format!("{name} {id} {what} {token}{ttl}{proposal}"),
     }
 }
