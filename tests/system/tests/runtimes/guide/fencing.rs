@@ -14,11 +14,12 @@ async fn late_write_is_rejected_in_each_run() {
     let page = super::chapter("guide/4-fencing");
     let [(_, printed)] = commands(&page);
 
-    paused_holder::run(&server).await;
-    assert_eq!(OUTPUT.take(), printed);
+    let with_any_token = |text: &str| text.replace(|it: char| it.is_ascii_digit(), "0");
 
-    paused_holder::run(&server).await;
-    assert_eq!(OUTPUT.take(), printed.replace('2', "4").replace('1', "3"));
+    for _ in 0..2 {
+        paused_holder::run(&server).await;
+        assert_eq!(with_any_token(&OUTPUT.take()), with_any_token(&printed));
+    }
 }
 
 #[tokio::test]

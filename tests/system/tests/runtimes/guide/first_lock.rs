@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use redlock_tests::manual::commands;
-use redlock_tokio::{Config, Manager, MemoryServer, Renewal, Tokio};
+use redlock_tokio::{Config, Manager, MemoryServer, Tokio};
 
 use super::hello::OUTPUT;
 
-in_memory!("guide/1-first-lock": plain = 1, short_ttl = 2, renewed = 3);
+in_memory!("guide/1-first-lock": plain = 1, renewed = 2, short_ttl = 4);
 
 #[tokio::test(start_paused = true)]
 async fn lock_renewal_and_loss_print_what_the_chapter_shows() {
     let server = MemoryServer::new(Tokio::default());
     let page = super::chapter("guide/1-first-lock");
-    let [locked, expired, kept, lost] = commands(&page).map(|(_, printed)| printed);
+    let [locked, kept, lost, expired] = commands(&page).map(|(_, printed)| printed);
 
     tokio::join!(plain::run(&server), plain::run(&server));
     assert_eq!(OUTPUT.take(), locked.repeat(2));
@@ -34,7 +34,7 @@ async fn lock_renewal_and_loss_print_what_the_chapter_shows() {
 #[tokio::test(start_paused = true)]
 async fn config_renews_a_lock_that_has_no_settings_of_its_own() -> anyhow::Result<()> {
     let server = MemoryServer::new(Tokio::default());
-    let manager = Manager::single(&server, fragment!("guide/1-first-lock": 4))?;
+    let manager = Manager::single(&server, fragment!("guide/1-first-lock": 3))?;
     let lease = manager.lock("lock:hello").acquire().await?;
 
     lease
