@@ -77,14 +77,8 @@ fn run(options: &Options) -> Result<(), Failure> {
                 println!("\n{}", core_program::HEAD);
                 core_program::measure()?;
             }
-            Group::Held if options.wants(group, held::NAME, true) => {
-                println!("\n{}", held::HEAD);
-                let [server] = &servers(1)?[..] else {
-                    return Err("one node".into());
-                };
-                held::run(server)?;
-            }
-            Group::Held | Group::Core => {}
+            Group::Held => held_leases(options)?,
+            Group::Core => {}
         }
     }
 
@@ -110,6 +104,22 @@ fn cycles(options: &Options) -> Result<(), Failure> {
     }
     if rows.len() == Workload::ALL.len() {
         plots::svg::save("cycles.svg", &plots::cycles::draw(&rows)?)?;
+    }
+    Ok(())
+}
+
+fn held_leases(options: &Options) -> Result<(), Failure> {
+    if options.wants(Group::Held, held::NAME, true) {
+        println!("\n{}", held::HEAD);
+        let [server] = &servers(1)?[..] else {
+            return Err("one node".into());
+        };
+        held::run(server)?;
+    }
+
+    if options.wants(Group::Held, held::restart::NAME, true) {
+        println!("\n{}", held::restart::HEAD);
+        held::restart::run()?;
     }
     Ok(())
 }

@@ -8,5 +8,6 @@ mod killed;
 mod limits;
 mod lost_lease;
 mod maintenance;
+mod restart;
 mod scheduled_job;
 mod slow;

@@ -64,9 +64,9 @@ fn a_recent_start_of_a_sound_node_is_only_noted() {
 }
 
 #[test]
-fn a_node_without_persistence_is_a_warning() {
+fn a_node_without_persistence_is_a_warning_if_the_guard_is_off() {
     let Some(nodes) = own_servers(1) else { return };
-    let finished = check(&urls(&nodes), &[]);
+    let finished = check(&urls(&nodes), &["--restart-guard", "0"]);
     assert_eq!(
         (finished.code, finished.stderr.as_str()),
         (1, ""),
@@ -76,7 +76,10 @@ fn a_node_without_persistence_is_a_warning() {
         finished.stdout.starts_with("warning: node 127.0.0.1:"),
         "{finished:?}"
     );
-    finished.assert(1, "forgets all locks when it restarts; give all clients");
+    finished.assert(
+        1,
+        "forgets all locks when it restarts; leave out --restart-guard 0",
+    );
     assert!(!finished.stdout.contains('\u{1b}'), "{finished:?}");
 }
 
@@ -101,15 +104,16 @@ fn advice_for_a_default_redis_ends_with_0_and_all_keys() {
     nodes[0].set("session:1", "data");
     let options = printed_options("An existing Redis");
 
-    check(&urls, &[]).assert(1, &options.join(" "));
+    let checked = check(&urls, &options);
+    checked.assert(0, "holders set their keys again");
+    assert!(!checked.stdout.contains("--restart-guard"), "{checked:?}");
+    check(&urls, &["--fencing"]).assert(0, "tokens still increase");
 
     nodes[0].shut_down();
     nodes[0].restart();
     nodes[0].shift_clock(AGE_MS);
-    let followed = check(&urls, &options);
-    followed.assert(0, "the restart guard prevents a second holder");
-    assert!(!followed.stdout.contains("--restart-guard"), "{followed:?}");
-    check(&urls, &[&options[..], &["--fencing"]].concat()).assert(1, "--fence-by-clock");
+    let long_guard = check(&urls, &["--restart-guard", "35s"]);
+    long_guard.assert(0, "the restart guard prevents a second holder");
     assert_eq!(nodes[0].keys(), ["session:1"]);
 }
 
@@ -130,7 +134,7 @@ fn advice_for_a_managed_redis_ends_with_0() {
 
     let cache = instance("volatile-lru");
     let first = check(&urls(&cache[..1]), &["--ttl", "2m"]);
-    for advice in ["a separate Redis", "--restart-guard 125s", "--replicas 1"] {
+    for advice in ["a separate Redis", "--replicas 1"] {
         first.assert(2, advice);
     }
 

@@ -40,8 +40,10 @@ fn tokens_by_the_clock_grow_after_the_counter_is_lost() {
             nodes[0].del(&key);
             run.succeeded().trim().parse::<u64>().unwrap()
         };
-        assert_eq!([token(&[]), token(&[])], [1, 1]);
-        let tokens = [(); 2].map(|()| token(&["--fence-by-clock"]));
+        let counted = [(); 2].map(|()| token(&["--fence-by-clock=false"]));
+        assert_eq!(counted, [1, 1]);
+
+        let tokens = [token(&[]), token(&["--fence-by-clock"])];
         assert!(1 < tokens[0] && tokens[0] < tokens[1], "{tokens:?}");
     }
 }

@@ -4,9 +4,9 @@ use redlock_tests::harness::{Capabilities, FakeRedis, Refusal, Relay, shared_pri
 
 use crate::support::{ms, run};
 
-/// One each to connect, to acquire and to release. Fencing and several nodes add none.
+/// One each to connect, for the restart guard, to acquire and to release. Fencing and several nodes add none.
 #[test]
-fn a_run_takes_three_round_trips() {
+fn a_run_takes_four_round_trips() {
     let nodes = shared_primaries(3);
     let relays: Vec<_> = nodes
         .iter()
@@ -30,10 +30,10 @@ fn a_run_takes_three_round_trips() {
             // Of several nodes, the slowest may get the delete before it has replied to the acquire.
             let (count, least) = (
                 relay.round_trips() - before,
-                if urls.len() == 1 { 3 } else { 2 },
+                if urls.len() == 1 { 4 } else { 3 },
             );
             assert!(
-                (least..=3).contains(&count),
+                (least..=4).contains(&count),
                 "{count} round trips: {options:?}"
             );
         }

@@ -1,6 +1,7 @@
 //! Measures many leases that are held and renewed.
 
 mod renewals;
+pub(crate) mod restart;
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
