@@ -60,6 +60,14 @@ pub struct RunInfo {
     pub max_age: Duration,
 }
 
+impl RunInfo {
+    /// Returns whether the server has run for so long that it needs no guard.
+    #[must_use]
+    pub fn is_old(&self) -> bool {
+        self.min_age >= MAX_GUARDED_AGE
+    }
+}
+
 /// How the run of a new connection differs from that of the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::exhaustive_enums, reason = "only for our own crates")]
@@ -105,7 +113,7 @@ impl RestartGuard {
         }
 
         // An old server needs no guard. It still gets the mark, for clients that cannot see its age.
-        if info.is_some_and(|info| info.min_age >= MAX_GUARDED_AGE) {
+        if info.is_some_and(RunInfo::is_old) {
             self.mark_at = Some(now);
             return change;
         }

@@ -12,6 +12,7 @@ mod fleet;
 mod logs;
 mod overload;
 mod queue;
+mod restart;
 mod run;
 mod scenario;
 mod seeds;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use redlock_core::RestartGuard;
 use redlock_driver::{Config, Health, Lock, Manager, NodeState, Renewal};
 
 use crate::choices::{Choices, Millis, duration, millis};
@@ -56,7 +57,8 @@ pub(crate) async fn acquire_free_resource(
                 format_args!("client {client} has {health:?}"),
             );
         }
-        pause(RECOVERY).await;
+        // The attempt may have been the first to reach a restarted server, whose guard then began.
+        pause(RECOVERY + millis(RestartGuard::DURATION)).await;
     }
     let outcome = outcome.map_or_else(
         |error| error.to_string(),

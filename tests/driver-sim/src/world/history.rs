@@ -43,6 +43,8 @@ pub(crate) struct Executed {
     pub(crate) node: usize,
     pub(crate) keys: Arc<[Arc<str>]>,
     pub(crate) role: Role,
+    /// It is an acquire that sets the key of a held lease again after a restart.
+    pub(crate) is_restore: bool,
     /// Whether the reply was a yes.
     pub(crate) is_done: bool,
     /// The tokens that the keys had before.

@@ -125,6 +125,9 @@ impl State {
                 }
                 if !server.scripts.contains(&script) {
                     if name == "EVALSHA" {
+                        if script == Script::Mark && server.started_at.is_some() {
+                            self.on_guard(link);
+                        }
                         self.count(Situation::NoScript.name());
                         return "-NOSCRIPT No matching script. Please use EVAL.\r\n".to_owned();
                     }
@@ -142,6 +145,15 @@ impl State {
             }
             _ => panic!("the simulated server does not know this command: {words:?}"),
         }
+    }
+
+    /// Notes that a client has found no mark on a restarted server. Its calls wait until it asks again.
+    fn on_guard(&mut self, link: usize) {
+        let Link { client, server, .. } = self.links[link];
+        let asks_again_at = self.now + 200 + self.scenario.timeout;
+
+        self.disturb(client, self.node_of(server), asks_again_at);
+        self.delayed_until = self.delayed_until.max(asks_again_at);
     }
 
     /// Reports the change of a key to the clients that have read it since its last change. In a cluster only the
@@ -331,6 +343,7 @@ impl State {
                 .flatten()
                 .map(|(token, _)| token)
                 .collect(),
+            is_restore: script == Script::Restore,
             link: source.link,
         };
         self.check_command(token, &executed);

@@ -79,6 +79,12 @@ pub(crate) async fn query_run(
         is_marked = mark.read(connection).await?;
     }
 
+    // An old server needs no guard, so its first acquire must not be refused for lack of the mark.
+    if !is_marked && info.as_ref().is_some_and(RunInfo::is_old) {
+        mark.leave(connection).await?;
+        is_marked = true;
+    }
+
     if !is_marked
         && let Some(key) = shard_key
         && let Some(cause) = cluster_outage(connection, &mark, key).await?

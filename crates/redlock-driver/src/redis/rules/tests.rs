@@ -377,6 +377,8 @@ impl World {
                 | Output::Redirected
                 | Output::ReportRead
                 | Output::Moved
+                | Output::QueryGuard(..)
+                | Output::Restarted(_)
                 | Output::WaitRefused(_)
                 | Output::WaitAccepted
                 | Output::ReplicaOnline(_)
