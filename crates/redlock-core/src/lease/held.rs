@@ -6,6 +6,9 @@
 //! passes the lease to another process, which *takes it over*. It begins with an extension that
 //! must get its whole ttl (`needs_whole_ttl`).
 //!
+//! A node that has lacked our key may have voted for another client. So a repair *suspends* its node,
+//! whose yes counts again only after the other nodes have granted a round.
+//!
 //! A renewal whose round has ended without the replies of a quorum is *late*. These replies still
 //! count for it while the lease is held.
 //!
@@ -18,8 +21,7 @@ use core::time::Duration;
 use super::nodes::{Grant, LateRenewals, NodeState, Verdict, VoteState, quorum_ttl};
 use super::outbox::Broadcast;
 use super::phase::{Held, MIN_PAUSE, Phase};
-use crate::cause::{Cause, CauseKind};
-use crate::command::{Fault, Kind, Vote};
+use crate::command::{Kind, Vote};
 use crate::config::{Renewal, Ttl};
 use crate::error::{ExtendError, LockLost, LossReason, Operation, QuorumError};
 use crate::id::{CommandId, NodeId};
@@ -60,6 +62,9 @@ impl LeaseMachine {
         self.end_take_over();
         self.round.live = false;
         self.schedule_renewal(self.round.started, ttl);
+        if self.nodes.iter().any(NodeState::is_unchecked) {
+            self.begin_recovery();
+        }
         self.outbox.push_event(Event::Acquired {
             valid_until,
             fencing: self.fencing,
@@ -198,6 +203,17 @@ impl LeaseMachine {
             };
             node.on_repair_sent(self.outbox.push_commands(repair));
             self.extensions.on_repair_sent(id);
+
+            // A user who has set `repair(true)` accepts that the node may have voted for another
+            // client.
+            if !self.spec.config().demands_repair() {
+                node.suspend();
+            }
+            if node.is_suspended()
+                && let Phase::Held(held) = &mut self.phase
+            {
+                held.late_renewals.on_repair_sent();
+            }
         }
     }
 
@@ -221,21 +237,19 @@ impl LeaseMachine {
             }
 
             // The key may be from a restore that will turn out to have no proof.
-            let vote = match vote {
-                Vote::Yes(_) | Vote::No if node.is_restoring() => {
-                    let cause =
-                        Cause::described(CauseKind::NotCounted, "its key is being restored");
-                    Vote::Fault(Fault::Unknown(cause))
-                }
-                vote => vote,
-            };
-
-            node.on_extension_reply(&extension, &vote);
+            let awaits_proof = node.is_restoring() && matches!(vote, Vote::Yes(_) | Vote::No);
+            if !awaits_proof {
+                node.on_extension_reply(&extension, &vote);
+            }
             if resumes_repairs {
                 node.resume_repairs();
             }
 
             let vote = match vote {
+                _ if awaits_proof => VoteState::not_counted("its key is being restored"),
+                Vote::Yes(_) if node.is_suspended() => VoteState::not_counted(
+                    "it has lacked the key, and needs a renewal by the others",
+                ),
                 Vote::Yes(_) if is_too_short => {
                     VoteState::not_counted("an earlier, shorter extension may still take effect")
                 }
@@ -286,6 +300,10 @@ impl LeaseMachine {
             valid_until: held.end(),
         });
         self.schedule_renewal(grant.started, grant.ttl);
+
+        if !grant.precedes_repair {
+            self.nodes.iter_mut().for_each(NodeState::on_round_won);
+        }
 
         // At a slow node, the repetition that is in flight would time out too, and so would each
         // one that follows it.
@@ -343,6 +361,7 @@ impl LeaseMachine {
         held.valid_until = held.valid_until.max(valid_until);
         held.failures = 0;
         held.late_renewals = LateRenewals::default();
+        self.nodes.iter_mut().for_each(NodeState::on_round_won);
 
         let valid_until = held.end();
         if self.round.operation == Operation::Extend {

@@ -1,16 +1,27 @@
 //! Remembers which commands have an [`Override`]. The driver may take a command after its attempt
 //! has ended.
 
+use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::command::{Command, Override};
+use crate::id::{CommandId, NodeId};
 use crate::token::{FencingToken, Token};
 
-/// The last take-over and the last second step of a machine.
+/// The last take-over and the last second step of a machine, and its last restore at each node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Overrides {
     pub(super) take_over: Option<TakeOver>,
     pub(super) second_step: Option<SecondStep>,
+    restores: Vec<Restore>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Restore {
+    node: NodeId,
+    id: CommandId,
+    /// The fencing token of the lease.
+    number: Option<FencingToken>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -31,7 +42,22 @@ pub(super) struct SecondStep {
 }
 
 impl Overrides {
+    /// Records that the command `id` is a restore.
+    pub(super) fn on_restore_sent(
+        &mut self,
+        node: NodeId,
+        id: CommandId,
+        number: Option<FencingToken>,
+    ) {
+        self.restores.retain(|restore| restore.node != node);
+        self.restores.push(Restore { node, id, number });
+    }
+
     pub(super) fn of(&self, command: &Command) -> Option<Override> {
+        if let Some(restore) = self.restores.iter().find(|it| it.id == command.id) {
+            return Some(Override::Restore(restore.number));
+        }
+
         let id = command.id.get();
         match (&self.second_step, &self.take_over) {
             _ if !command.intent.acquires() => None,

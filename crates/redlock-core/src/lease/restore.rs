@@ -21,17 +21,18 @@ use crate::time::Instant;
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 impl LeaseMachine {
-    /// Tells the machine that a node may have forgotten the key of a held lease. For our own crates,
-    /// and not part of the API.
+    /// Tells the machine that a node may have forgotten our key. For our own crates, and not part of
+    /// the API.
     ///
-    /// Call it before passing on any reply of the new run. The driver must heed `override_of`, and
-    /// pass on the yes to a restore only if its [`RestartGuard`] has proof.
+    /// Call it before passing on any reply of the new run, also during an acquire: the node may
+    /// have voted already. The driver must heed `override_of`, and pass on the yes to a restore only
+    /// if its [`RestartGuard`] has proof.
     #[doc(hidden)]
     pub fn handle_restart(&mut self, now: Instant, node: NodeId) {
         self.input(now, |machine| {
-            let Phase::Held(held) = &mut machine.phase else {
+            if !matches!(machine.phase, Phase::Acquiring(_) | Phase::Held(_)) {
                 return;
-            };
+            }
             let Some(state) = machine.nodes.get_mut(node.index()) else {
                 return;
             };
@@ -39,14 +40,30 @@ impl LeaseMachine {
                 return;
             }
 
-            state.on_restart();
+            if state.is_restoring() {
+                // The restore may reach the new run, whose proof says nothing of the run before it.
+                machine.extensions.remove(state.pending_id());
+                state.give_up_restore();
+            } else {
+                state.on_restart();
+            }
             machine.extensions.on_restart(node);
-            held.recovery = Some(Recovery {
-                check_at: machine.now,
-                until: machine.now.saturating_add(RestartGuard::DURATION),
-            });
-            machine.hold_timeout();
+
+            if matches!(machine.phase, Phase::Held(_)) {
+                machine.begin_recovery();
+                machine.hold_timeout();
+            }
         });
+    }
+
+    /// Makes a check of the keys due at once.
+    pub(super) const fn begin_recovery(&mut self) {
+        if let Phase::Held(held) = &mut self.phase {
+            held.recovery = Some(Recovery {
+                check_at: self.now,
+                until: self.now.saturating_add(RestartGuard::DURATION),
+            });
+        }
     }
 
     /// Does what is due after a restart: sends a renewal that checks the keys, or gives up.
@@ -111,12 +128,22 @@ impl LeaseMachine {
 
         // The validity was cut to this ttl when the last round began, so the key outlasts it.
         restore.ttl = held.requested_ttl;
+
+        // If another node has restarted too, its check must not be put off.
+        let check_at = match held.recovery {
+            Some(recovery) => recovery.check_at,
+            None => self.now.saturating_add(CHECK_INTERVAL),
+        };
         held.recovery = Some(Recovery {
-            check_at: self.now.saturating_add(CHECK_INTERVAL),
+            check_at,
             until: restore.deadline,
         });
 
+        held.late_renewals.on_repair_sent();
+
         let command = self.outbox.push_commands(restore);
+        let overrides = self.overrides.get_or_insert_default();
+        overrides.on_restore_sent(id, command, self.fencing);
         self.extensions.on_repair_sent(id);
         node.on_restore_sent(command);
         node.on_extension_sent(&mut self.extensions, id, command, restore.ttl);

@@ -123,6 +123,7 @@ pub(crate) fn settings(line: &str, into: &mut Settings) -> Result<(), String> {
             "max_hold" => config.max_hold(span(value)?),
             "hold_at_least" => config.hold_at_least(span(value)?),
             "repair" => config.repair(true),
+            "defaults" => Config::builder(),
             "fencing_by_clock" => config.fencing_by_clock(true),
             _ => config,
         };
@@ -135,7 +136,7 @@ pub(crate) fn settings(line: &str, into: &mut Settings) -> Result<(), String> {
             "seed" => into.seed = number(value)?,
             "ttl" | "retry_delay" | "drift" | "operation_timeout" | "auto_renew"
             | "renewal_off" | "renew_attempts" | "max_hold" | "hold_at_least" | "repair"
-            | "fencing_by_clock" => {}
+            | "fencing_by_clock" | "defaults" => {}
             _ => return Err(format!("unknown setting {setting:?}")),
         }
     }

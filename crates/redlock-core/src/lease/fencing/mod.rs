@@ -62,11 +62,6 @@ impl LeaseMachine {
     #[inline]
     #[must_use]
     pub fn override_of(&self, command: &Command) -> Option<Override> {
-        let node = self.nodes.get(command.node.index())?;
-        if node.is_restoring() && node.pending_id() == command.id {
-            return Some(Override::Restore(self.fencing));
-        }
-
         self.overrides.as_ref()?.of(command)
     }
 }

@@ -49,8 +49,9 @@ pub(crate) enum AfterRestart {
     /// There was no restart, or a reply has shown whether the key is there.
     Checked,
     Unchecked,
+    /// A whole run has passed without a check. Another client may have had the resource there, so
+    /// the proof of a later run is not enough for a restore.
+    UncheckedTwice,
     /// The key was missing, and its restore has no reply yet.
     Restoring,
-    /// As `Restoring`, but the key is unchecked again after that reply.
-    RestartedWhileRestoring,
 }

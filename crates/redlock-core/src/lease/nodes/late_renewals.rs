@@ -23,6 +23,7 @@ struct LateRenewal {
     started: Instant,
     requested_ttl: Ttl,
     votes: Box<[VoteState]>,
+    precedes_repair: bool,
 }
 
 /// What a quorum has guaranteed: the keys live for `ttl` from `started`.
@@ -30,6 +31,8 @@ struct LateRenewal {
 pub(crate) struct Grant {
     pub(crate) started: Instant,
     pub(crate) ttl: Ttl,
+    /// A suspended node was repaired, or a key restored, after the end of this round.
+    pub(crate) precedes_repair: bool,
 }
 
 impl LateRenewals {
@@ -39,7 +42,16 @@ impl LateRenewals {
             started,
             requested_ttl,
             votes: nodes.iter().map(|node| node.vote.clone()).collect(),
+            precedes_repair: false,
         });
+    }
+
+    /// Notes that a suspended node is repaired, or a key is restored. These renewals say nothing of
+    /// the time until then.
+    pub(crate) fn on_repair_sent(&mut self) {
+        for renewal in &mut self.0 {
+            renewal.precedes_repair = true;
+        }
     }
 
     /// Counts a vote for the renewal that has sent the command `id`. If that completes its quorum,
@@ -54,6 +66,7 @@ impl LateRenewals {
         let grant = Grant {
             started: renewal.started,
             ttl: quorum_ttl(renewal.votes.iter())?,
+            precedes_repair: renewal.precedes_repair,
         };
         self.0.drain(..=position);
         Some(grant)

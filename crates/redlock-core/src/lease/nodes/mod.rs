@@ -2,6 +2,7 @@
 //! is there.
 
 mod extensions;
+mod flags;
 mod key_state;
 mod late_renewals;
 mod node_state;

@@ -4,6 +4,7 @@
 //! lease again at a node that lacks it.
 
 use super::extensions::{Extension, Extensions};
+use super::flags::{Flag, Flags};
 use super::key_state::{AfterRestart, KeyState, LastRepair, NO_COMMAND, PendingWrite};
 use super::release_view::ReleaseView;
 use super::vote_state::VoteState;
@@ -24,16 +25,9 @@ pub(crate) struct NodeState {
     /// any time.
     shortest_uncertain_ttl: Option<Ttl>,
     key: KeyState,
-    /// `pending_id` is a repair or a restore.
-    repairing: bool,
     last_repair: LastRepair,
     after_restart: AfterRestart,
-    /// The node has reported our key missing. A late yes to the acquire does not change this,
-    /// because it is unknown which of the two was executed first.
-    reported_missing: bool,
-    /// Repairs go on after a write that will get no reply. That write may store our key again after
-    /// a delete has found the key of a repair.
-    may_be_stored_again: bool,
+    flags: Flags,
     /// The key may have gone at this node since the attempt failed.
     pub(crate) hinted: bool,
     /// During a release: what the node held of ours when the delete was sent. [`ReleaseView::NONE`]
@@ -48,11 +42,9 @@ impl NodeState {
             pending_id: NO_COMMAND,
             shortest_uncertain_ttl: None,
             key: KeyState::Absent,
-            repairing: false,
             last_repair: LastRepair::NotStored,
             after_restart: AfterRestart::Checked,
-            reported_missing: false,
-            may_be_stored_again: false,
+            flags: Flags::NONE,
             hinted: false,
             release_view: ReleaseView::NONE,
         }
@@ -64,11 +56,9 @@ impl NodeState {
         self.pending_id = NO_COMMAND;
         self.shortest_uncertain_ttl = None;
         self.key = KeyState::Absent;
-        self.repairing = false;
         self.last_repair = LastRepair::NotStored;
         self.after_restart = AfterRestart::Checked;
-        self.reported_missing = false;
-        self.may_be_stored_again = false;
+        self.flags = Flags::NONE;
         self.hinted = false;
     }
 
@@ -83,11 +73,31 @@ impl NodeState {
         self.key
     }
 
-    /// Whether the node may hold our key: it granted the key or this is unknown, and it has not
-    /// reported it missing. Or the repair of an earlier round may have stored it.
+    /// Whether the node counts as a possible holder of our key.
     pub(crate) fn may_hold(&self) -> bool {
-        let may_have_kept = self.key != KeyState::Absent && !self.reported_missing;
+        self.may_have_key() && !self.is_suspended()
+    }
+
+    /// Whether the node granted our key or this is unknown, and it has not reported it missing. Or
+    /// the repair of an earlier round may have stored it.
+    fn may_have_key(&self) -> bool {
+        let may_have_kept = self.key != KeyState::Absent && !self.has_reported_missing();
         may_have_kept || self.last_repair == LastRepair::OfEarlierRound
+    }
+
+    /// Whether a yes of the node does not count.
+    pub(crate) const fn is_suspended(&self) -> bool {
+        self.flags.contains(Flag::Suspended)
+    }
+
+    /// Keeps the node from counting until the other nodes have granted a round.
+    pub(crate) const fn suspend(&mut self) {
+        self.flags.insert(Flag::Suspended);
+    }
+
+    /// Lets the node count again, because a quorum has granted a round without it.
+    pub(crate) const fn on_round_won(&mut self) {
+        self.flags.remove(Flag::Suspended);
     }
 
     /// Lets the last repair count, because another round begins.
@@ -99,7 +109,7 @@ impl NodeState {
 
     /// Returns which command may still put our key there.
     pub(crate) const fn pending_write(&self) -> PendingWrite {
-        match (self.key, self.repairing) {
+        match (self.key, self.is_repairing()) {
             (_, true) => PendingWrite::Repair,
             (KeyState::Requested, false) => PendingWrite::Acquire,
             (KeyState::Unknown, false) => PendingWrite::Unknown,
@@ -114,12 +124,12 @@ impl NodeState {
 
     /// Whether `id` is the acquire or repair that has no reply yet.
     pub(crate) fn awaits_acquire(&self, id: CommandId) -> bool {
-        self.pending_id == id && (self.key == KeyState::Requested || self.repairing)
+        self.pending_id == id && (self.key == KeyState::Requested || self.is_repairing())
     }
 
     /// Whether a write that will get no reply may store our key again after any delete.
     pub(crate) const fn may_be_stored_again(&self) -> bool {
-        self.may_be_stored_again
+        self.flags.contains(Flag::MayBeStoredAgain)
     }
 
     /// Whether a repair is of use: our key is not there, and no command is expected to store it.
@@ -127,16 +137,16 @@ impl NodeState {
         let expects_write = match self.pending_write() {
             PendingWrite::Nothing => false,
             PendingWrite::Acquire | PendingWrite::Repair => true,
-            PendingWrite::Unknown => !self.may_be_stored_again,
+            PendingWrite::Unknown => !self.may_be_stored_again(),
         };
-        !self.may_hold() && !expects_write
+        !self.may_have_key() && !expects_write
     }
 
     /// Lets repairs go on after a write that will get no reply, once the node has reported our key
     /// missing. The write is then probably lost, for example in a restart.
     pub(crate) fn resume_repairs(&mut self) {
-        if self.reported_missing && self.pending_write() == PendingWrite::Unknown {
-            self.may_be_stored_again = true;
+        if self.has_reported_missing() && self.pending_write() == PendingWrite::Unknown {
+            self.flags.insert(Flag::MayBeStoredAgain);
         }
     }
 
@@ -151,22 +161,23 @@ impl NodeState {
     /// Records that a repair was sent. The node counts as a holder again from the next round on.
     pub(crate) fn on_repair_sent(&mut self, id: CommandId) {
         self.last_repair = LastRepair::OfThisRound;
-        self.reported_missing = true;
-        self.repairing = true;
+        self.flags.insert(Flag::ReportedMissing);
+        self.flags.insert(Flag::Repairing);
         self.pending_id = id;
     }
 
     /// Takes in the reply to the acquire or the repair.
     pub(crate) fn on_acquire_reply(&mut self, vote: &Vote) {
-        let repair = core::mem::take(&mut self.repairing);
+        let repair = self.is_repairing();
+        self.flags.remove(Flag::Repairing);
         self.pending_id = NO_COMMAND;
 
         if matches!(vote, Vote::No | Vote::Fault(Fault::NotExecuted(_))) {
             self.last_repair = LastRepair::NotStored;
         }
         self.key = match vote {
-            // Sending a repair sets `reported_missing`, so the flag says nothing against its yes.
-            Vote::Yes(_) if repair || !self.reported_missing => KeyState::Granted,
+            // Sending a repair sets `ReportedMissing`, so the flag says nothing against its yes.
+            Vote::Yes(_) if repair || !self.has_reported_missing() => KeyState::Granted,
             // The node has also reported the key missing, and the order of the two is unknown.
             Vote::Yes(_) => KeyState::Unknown,
             // The key that refused a repair may be our own.
@@ -199,7 +210,7 @@ impl NodeState {
         match vote {
             // The key is there, so this also answers an acquire that has no reply yet.
             Vote::Yes(_) => {
-                self.reported_missing = false;
+                self.flags.remove(Flag::ReportedMissing);
                 self.key = KeyState::Granted;
                 if !extension.precedes_restart {
                     self.after_restart = AfterRestart::Checked;
@@ -207,7 +218,7 @@ impl NodeState {
 
                 // A repair stays pending: the key may be from the acquire, and the repair could
                 // still store it again after a delete.
-                if !self.repairing {
+                if !self.is_repairing() {
                     self.pending_id = NO_COMMAND;
                 }
             }
@@ -223,8 +234,21 @@ impl NodeState {
         }
     }
 
-    const fn set_missing(&mut self) {
-        self.reported_missing = true;
+    const fn is_repairing(&self) -> bool {
+        self.flags.contains(Flag::Repairing)
+    }
+
+    const fn has_reported_missing(&self) -> bool {
+        self.flags.contains(Flag::ReportedMissing)
+    }
+
+    fn set_missing(&mut self) {
+        let lacks_proof = self.after_restart != AfterRestart::Checked;
+        if lacks_proof {
+            self.suspend();
+        }
+
+        self.flags.insert(Flag::ReportedMissing);
         self.last_repair = LastRepair::NotStored;
         self.after_restart = AfterRestart::Checked;
     }
@@ -241,53 +265,51 @@ impl NodeState {
 impl NodeState {
     /// Notes that the node may have forgotten our key.
     pub(crate) const fn on_restart(&mut self) {
-        self.after_restart = if self.is_restoring() {
-            AfterRestart::RestartedWhileRestoring
-        } else {
-            AfterRestart::Unchecked
+        self.after_restart = match self.after_restart {
+            AfterRestart::Checked => AfterRestart::Unchecked,
+            _ => AfterRestart::UncheckedTwice,
         };
     }
 
     /// Whether no reply has shown since a restart that the node has our key, or lacks it.
-    pub(crate) fn is_unchecked(&self) -> bool {
-        self.after_restart == AfterRestart::Unchecked
+    pub(crate) const fn is_unchecked(&self) -> bool {
+        matches!(
+            self.after_restart,
+            AfterRestart::Unchecked | AfterRestart::UncheckedTwice
+        )
     }
 
     /// Whether a restore has no reply yet.
     #[inline]
     pub(crate) const fn is_restoring(&self) -> bool {
-        matches!(
-            self.after_restart,
-            AfterRestart::Restoring | AfterRestart::RestartedWhileRestoring
-        )
+        matches!(self.after_restart, AfterRestart::Restoring)
     }
 
     /// Whether a no to this extension shows that the node has lost our key in a restart.
     pub(crate) fn may_restore(&self, extension: &Extension) -> bool {
         let is_outdated = extension.answered_out_of_order || extension.precedes_repair;
         let had_key = self.may_hold() && self.key == KeyState::Granted;
-        self.is_unchecked() && had_key && !self.repairing && !is_outdated
+        let follows_one_restart = self.after_restart == AfterRestart::Unchecked;
+        follows_one_restart && had_key && !self.is_repairing() && !is_outdated
     }
 
     pub(crate) const fn on_restore_sent(&mut self, id: CommandId) {
         self.after_restart = AfterRestart::Restoring;
-        self.repairing = true;
+        self.flags.insert(Flag::Repairing);
         self.pending_id = id;
     }
 
     /// Takes in the reply to a restore. Without a yes there is no proof, even if the key was set.
     pub(crate) fn on_restore_reply(&mut self, vote: &Vote) {
-        self.repairing = false;
+        self.flags.remove(Flag::Repairing);
         self.pending_id = NO_COMMAND;
-        self.after_restart = match self.after_restart {
-            AfterRestart::RestartedWhileRestoring => AfterRestart::Unchecked,
-            _ => AfterRestart::Checked,
-        };
 
         match vote {
-            Vote::Yes(_) => {}
+            Vote::Yes(_) => self.after_restart = AfterRestart::Checked,
             // The key is set and has its proof. Only the confirmation of replicas is missing.
-            Vote::Fault(fault) if fault.cause().kind() == CauseKind::NotReplicated => {}
+            Vote::Fault(fault) if fault.cause().kind() == CauseKind::NotReplicated => {
+                self.after_restart = AfterRestart::Checked;
+            }
             Vote::No | Vote::Fault(Fault::NotExecuted(_)) => self.set_missing(),
             Vote::Fault(Fault::Unknown(_)) => {
                 self.set_missing();
@@ -298,7 +320,7 @@ impl NodeState {
 
     /// Counts our key as missing. The restore stays pending as a repair, because it may still set
     /// the key.
-    pub(crate) const fn give_up_restore(&mut self) {
+    pub(crate) fn give_up_restore(&mut self) {
         self.set_missing();
     }
 }

@@ -25,6 +25,8 @@ pub(crate) enum KeyBefore {
     Unknown,
     /// It had granted our key and not reported it missing.
     Granted,
+    /// The first delete has found our key, so it means nothing if the second finds none.
+    Deleted,
 }
 
 impl ReleaseView {
@@ -97,6 +99,13 @@ impl ReleaseView {
                 self.pending = PendingWrite::Nothing;
             }
             Vote::Fault(Fault::Unknown(_)) => {}
+        }
+    }
+
+    /// Notes that the first delete has found our key, and that a repair makes a second necessary.
+    pub(crate) fn on_key_deleted(&mut self) {
+        if matches!(self.before, KeyBefore::Unknown | KeyBefore::Granted) {
+            self.before = KeyBefore::Deleted;
         }
     }
 

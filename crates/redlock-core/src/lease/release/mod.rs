@@ -128,6 +128,9 @@ impl LeaseMachine {
 
             // The acquire may have come after the first delete, so the second one decides the vote.
             if let Some(delete) = reply.second_delete {
+                if node.vote.is_yes() {
+                    node.release_view.on_key_deleted();
+                }
                 node.vote = VoteState::Pending(delete);
             }
         }
@@ -227,11 +230,15 @@ impl ReleaseTally {
             let free = release_view.is_free(vote);
             let missing = matches!(vote, VoteState::No);
             let before = release_view.before();
-            let may_have_held = matches!(before, KeyBefore::Unknown | KeyBefore::Granted);
+            let may_have_held = match before {
+                KeyBefore::Unknown | KeyBefore::Granted => !missing,
+                KeyBefore::Deleted => true,
+                KeyBefore::Absent | KeyBefore::Missing => false,
+            };
 
             tally.deleted += usize::from(vote.is_yes());
             tally.done += usize::from(free);
-            tally.possible_holders += usize::from(may_have_held && !missing);
+            tally.possible_holders += usize::from(may_have_held);
             tally.pending += usize::from(in_time && !free && release_view.awaits_reply(vote));
             tally.lost_some |= before == KeyBefore::Granted && missing;
         }
