@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use redlock_core::{
-    CommandId, Error, Event, Fault, Instant, LeaseMachine, LeaseState, NodeId, Output, Patience,
-    Reply, Ticket, Token, Ttl,
+    CommandId, Error, Event, Fault, Instant, LeaseMachine, LeaseState, NodeId, Output, Override,
+    Patience, Reply, Ticket, Token, Ttl,
 };
 
 use super::choices::reply;
@@ -128,7 +128,7 @@ impl Client {
     pub(crate) fn reply(&mut self, now: Instant, id: CommandId, reply: Result<Reply, Fault>) {
         let awaited = match self.sent.find(id) {
             Some(sent) if sent.meaning.is_none() => {
-                sent.meaning = Some(reply::meaning(&sent.command.intent, &reply));
+                sent.meaning = Some(reply::meaning(&sent.replies_as(), &reply));
                 true
             }
             Some(_) | None => false,
@@ -227,13 +227,16 @@ impl Client {
             match output {
                 Output::Send(command) => {
                     let delayed_release = self.machine.delayed_release(&command);
-                    match delayed_release {
-                        Some(release) => self.promises.delayed_release(&command, release),
-                        None => self.promises.command(&command),
+                    let overridden = self.machine.override_of(&command);
+                    match (delayed_release, overridden) {
+                        (Some(release), _) => self.promises.delayed_release(&command, release),
+                        (None, Some(Override::Restore(number))) => {
+                            self.promises.restore(&command, number);
+                        }
+                        (None, _) => self.promises.command(&command),
                     }
                     let extras = self.machine.extras(&command);
                     self.promises.check_proposal(&command, extras.proposal);
-                    let overridden = self.machine.override_of(&command);
                     self.sent.push(command, extras, delayed_release, overridden);
                 }
                 Output::Event(event) => {
@@ -310,6 +313,21 @@ impl Client {
         assert!(!self.machine.is_held(now), "held after it has stopped");
         if held {
             self.promises.abandoned();
+        }
+        self.process(outputs);
+    }
+
+    pub(crate) fn restart(&mut self, now: Instant, node: NodeId) {
+        let may_have_keys = matches!(
+            self.machine.state(),
+            LeaseState::Acquiring | LeaseState::Held
+        );
+        let is_known = node.index() < self.machine.spec().nodes().len();
+        let allowed = may_have_keys && is_known;
+
+        let ((), outputs) = self.input(now, allowed, |machine| machine.handle_restart(now, node));
+        if allowed {
+            self.promises.restarts.on_restart(node);
         }
         self.process(outputs);
     }

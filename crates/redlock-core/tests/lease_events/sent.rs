@@ -1,7 +1,7 @@
 //! The commands of one client, with their replies.
 
 use super::meaning::Meaning;
-use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Override, Reply};
+use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Intent, Override, Reply};
 
 /// All commands that were ever sent, in the order of their ids.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +22,18 @@ pub(crate) struct SentCommand {
     pub(crate) meaning: Option<Meaning>,
     /// The reply of the node, if it has executed the command.
     pub(crate) reply: Option<Reply>,
+}
+
+impl SentCommand {
+    /// Returns the intent whose replies the command has. A restore replies as `SET NX` does.
+    pub(crate) fn replies_as(&self) -> Intent {
+        match (self.overridden, &self.command.intent) {
+            (Some(Override::Restore(_)), &Intent::FencedAcquire { token, ttl, .. }) => {
+                Intent::SetNxPx { token, ttl }
+            }
+            (_, intent) => intent.clone(),
+        }
+    }
 }
 
 impl SentLog {

@@ -32,6 +32,10 @@ pub(crate) struct Scenario {
     steps: Vec<Step>,
 }
 
+/// The bytes that choose these replies.
+const YES: u8 = 0;
+const NO: u8 = 4;
+
 /// A kind, and the bytes for its client, its first detail and its replies.
 type Step = (Kind, [u8; 2], [u8; 10]);
 
@@ -39,6 +43,7 @@ impl Scenario {
     /// Plays the scenario with all checks, and calls `observe` after each step.
     pub(crate) fn play(&self, mut observe: impl FnMut(Kind, &World)) {
         let setup = setup::decode(&mut Bytes::new(&self.setup));
+        let setup_nodes = setup.nodes.len() as u8;
         let mut world = World::new(&Setup {
             honest: self.nodes != Nodes::Arbitrary,
             ..setup
@@ -67,6 +72,7 @@ impl Scenario {
                         | Kind::Hint
                         | Kind::HintWithFullTimeout
                         | Kind::TakeOver
+                        | Kind::Restart
                 );
                 let sweeps = repeat_n(
                     (Kind::ReplyToOldest, most_nodes),
@@ -83,6 +89,17 @@ impl Scenario {
                 }
             };
             match kind {
+                // The check gets the reply that the key is missing, if replies are arbitrary.
+                Kind::Restart if detail >= 64 => {
+                    let node = 1 << (detail % setup_nodes);
+                    let bytes = [client, detail];
+                    step::run(&mut world, kind, &mut Bytes::new(&bytes));
+                    for reply in [NO, YES] {
+                        let bytes = [client, node, reply];
+                        step::run(&mut world, Kind::ReplyToOldest, &mut Bytes::new(&bytes));
+                        observe(Kind::ReplyToOldest, &world);
+                    }
+                }
                 Kind::LoseRequest | Kind::LoseReply if self.nodes == Nodes::BehindDelays => {}
                 Kind::ReplyToOldest | Kind::Hint | Kind::HintWithFullTimeout => {
                     run(kind, client, detail | mask);
@@ -102,13 +119,14 @@ impl Scenario {
 pub(crate) fn scenario(nodes: Nodes) -> impl Strategy<Value = Scenario> {
     // Each kind is as frequent as for the fuzzer, and these come on top.
     let frequent = [
-        (Kind::Acquire, 3),
+        (Kind::Acquire, 4),
         (Kind::Extend, 3),
         (Kind::Release, 1),
-        (Kind::Hint, 3),
+        (Kind::Hint, 4),
         (Kind::ReplyToOldest, 1),
         (Kind::ReplyToOne, 3),
         (Kind::PassToTimer, 1),
+        (Kind::Restart, 1),
     ];
     let frequent: Vec<_> = frequent
         .into_iter()

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use redlock_core::{Event, Intent, NotAcquiredReason, ReleaseOutcome};
+use redlock_core::{Event, Intent, NotAcquiredReason, Override, ReleaseOutcome};
 
 use crate::lease_events::choices::step::Kind;
 use crate::scenario::{Nodes, Scenario};
@@ -32,6 +32,9 @@ const LATE_EXECUTIONS: [(&str, u32); 3] = [
     ("outdated", 50),
 ];
 
+/// Those that need arbitrary replies, because honest nodes keep their keys in a restart.
+const RESTORES: [(&str, u32); 1] = [("restored", 5)];
+
 #[derive(Debug, Default)]
 pub(crate) struct Tally(BTreeMap<&'static str, u32>);
 
@@ -55,6 +58,11 @@ impl Tally {
                 for (event, token) in &client.events[told[index]..] {
                     self.count_event(event);
                     self.count("stopped", kind == Kind::StopHolding);
+                    let is_renewed = matches!(event, Event::Renewed { .. });
+                    let follows_restore = sent
+                        .last()
+                        .is_some_and(|it| matches!(it.overridden, Some(Override::Restore(_))));
+                    self.count("restored", is_renewed && follows_restore);
                     if matches!(event, Event::Acquired { .. }) {
                         self.count("acquired by a hint", hinted.contains(token));
                         self.count(
@@ -100,6 +108,7 @@ impl Tally {
         for (name, least) in SITUATIONS
             .iter()
             .chain(LATE_EXECUTIONS.iter().filter(|_| nodes != Nodes::Arbitrary))
+            .chain(RESTORES.iter().filter(|_| nodes == Nodes::Arbitrary))
         {
             assert!(
                 self.0.get(name) >= Some(least),

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use redlock_core::{
-    Command, CommandId, Event, Fault, Instant, LeaseMachine, MemoryScript, NodeId, Patience, Reply,
-    Ttl,
+    Command, CommandId, Event, Fault, Instant, LeaseMachine, MemoryScript, NodeId, Override,
+    Patience, Reply, Ttl,
 };
 
 use super::bytes::Bytes;
@@ -43,6 +43,7 @@ pub(crate) enum Kind {
     PrepareHandOver,
     HandOver,
     TakeOver,
+    Restart,
 }
 
 impl Kind {
@@ -69,6 +70,7 @@ impl Kind {
         let byte = bytes.byte();
         Some(match byte % 32 {
             24 | 25 if byte >= 96 => Self::OF_DRIVER[usize::from((byte - 96) / 32 * 2 + byte % 2)],
+            30 if byte >= 224 => Self::Restart,
             0..=2 => Self::Acquire,
             3..=5 => Self::Extend,
             6..=7 => Self::Release,
@@ -112,6 +114,7 @@ pub(crate) fn run(world: &mut World, kind: Kind, bytes: &mut Bytes<'_>) {
         Kind::StopHolding => world.clients[client].stop_holding(world.now),
         Kind::AbandonUnused => world.clients[client].abandon_unused(world.now),
         Kind::HandOver => hand_over(world, client),
+        Kind::Restart => restart(world, client, bytes.byte()),
         Kind::PrepareHandOver if world.clients[client].is_transferable() => {
             extend(world, client, bytes, LeaseMachine::prepare_hand_over);
         }
@@ -175,6 +178,18 @@ fn hand_over(world: &mut World, client: usize) {
     }
 }
 
+/// Tells the client that a node has restarted, which may not exist. An honest node keeps its data.
+fn restart(world: &mut World, client: usize, number: u8) {
+    let client = &mut world.clients[client];
+    let nodes = client.machine().spec().nodes().len() as u8;
+    let node = if number == u8::MAX {
+        nodes
+    } else {
+        number % nodes
+    };
+    client.restart(world.now, NodeId::new(node));
+}
+
 fn take_over(world: &mut World, client: usize) {
     let receiver = &mut world.clients[client];
     let spec = receiver.machine().spec();
@@ -224,8 +239,8 @@ fn reply_to(world: &mut World, client: usize, position: usize, bytes: &mut Bytes
     if world.nodes.is_some() {
         return execute_and_reply(world, client, position);
     }
-    let intent = &world.clients[client].sent.get(position).command.intent;
-    let reply = reply::decode(bytes, Some(intent));
+    let intent = world.clients[client].sent.get(position).replies_as();
+    let reply = reply::decode(bytes, Some(&intent));
     deliver(world, client, position, reply);
 }
 
@@ -261,6 +276,8 @@ fn carry_out(world: &mut World, client: usize, position: usize) {
             Some(release) => {
                 node.execute_delayed_release(world.now, &sent.command, &sent.extras, release)
             }
+            // An honest node has no guard, so there is no proof, and the driver sends no restore.
+            None if matches!(sent.overridden, Some(Override::Restore(_))) => Reply::Nil,
             None => {
                 let script = sent
                     .overridden

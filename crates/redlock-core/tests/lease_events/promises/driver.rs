@@ -97,7 +97,8 @@ impl Promises {
     /// Allows one top-up if the attempt that has just won was late, or may repeat a late one.
     pub(super) fn allow_top_up_if_late(&mut self) {
         let timeout = self.settings.spec.config().operation_timeout();
-        let is_late = self.now.saturating_since(self.attempt.started) >= timeout;
+        let first_deadline = self.attempt.started.saturating_add(timeout);
+        let is_late = self.now >= first_deadline.min(self.attempt_deadline);
         let may_be_overdue = is_late || self.repeated_in_a_row > 0;
         self.driver.may_top_up = self.driver.keeps_attempts_open && may_be_overdue;
     }

@@ -116,7 +116,7 @@ impl Promises {
             Event::Renewed { valid_until } => {
                 let is_top_up = self.driver.take_top_up();
                 assert!(
-                    self.settings.renews || is_top_up,
+                    self.settings.renews || is_top_up || self.restarts.allow_checks(),
                     "renewed although renewal is off"
                 );
                 self.extended(*valid_until, self.longest_granted(sent));

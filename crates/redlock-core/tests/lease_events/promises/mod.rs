@@ -5,11 +5,15 @@ mod conclusions;
 mod driver;
 mod events;
 mod fencing;
+mod restore;
 mod span;
 
-use redlock_core::{Command, CommandId, FencingToken, Instant, Intent, Patience, Token, Ttl};
+use redlock_core::{
+    Command, CommandId, FencingToken, Instant, Intent, NodeId, Patience, Token, Ttl,
+};
 
 use self::driver::DriverInputs;
+use self::restore::Restarts;
 use super::choices::setup::{Drift, Settings};
 use super::meaning::Meaning;
 use super::sent::SentLog;
@@ -53,6 +57,8 @@ pub(crate) struct Promises {
     /// An attempt of this acquire has failed because of different fencing numbers.
     has_disagreed: bool,
     attempt: Broadcast,
+    /// The deadline of its commands. A time limit or a hint can leave it less than the operation timeout.
+    attempt_deadline: Instant,
     extension: Broadcast,
     /// The earlier extensions and renewals of this lease, unless a shorter one has followed them.
     earlier_extensions: Vec<Broadcast>,
@@ -60,6 +66,7 @@ pub(crate) struct Promises {
     tokens: Vec<(Token, u8)>,
     spans: Vec<Span>,
     pub(crate) driver: DriverInputs,
+    pub(crate) restarts: Restarts,
 }
 
 /// The `hold_at_least` of one lease.
@@ -80,6 +87,8 @@ struct Broadcast {
     started: Instant,
     ttl: Option<Ttl>,
     ids: Vec<CommandId>,
+    /// The restores of this round, whose replies count as the votes of their nodes.
+    restores: Vec<(NodeId, CommandId)>,
 }
 
 /// Requests.
@@ -108,11 +117,13 @@ impl Promises {
             repeating: false,
             has_disagreed: false,
             attempt: Broadcast::default(),
+            attempt_deadline: Instant::EPOCH,
             extension: Broadcast::default(),
             earlier_extensions: Vec::new(),
             tokens: Vec::new(),
             spans: Vec::new(),
             driver: DriverInputs::default(),
+            restarts: Restarts::NONE,
         }
     }
 
@@ -125,6 +136,7 @@ impl Promises {
         self.repetitions = 0;
         self.repeated_in_a_row = 0;
         self.abandoned = false;
+        self.restarts = Restarts::NONE;
     }
 
     pub(crate) const fn extension_requested(&mut self) {
@@ -237,6 +249,7 @@ impl Promises {
                 }
                 assert!(self.is_current(*token));
                 self.attempt.add(node.index(), *id, self.now, *ttl);
+                self.attempt_deadline = *deadline;
             }
             Intent::CompareAndPexpire { token, ttl } => {
                 assert!(
@@ -294,6 +307,7 @@ impl Broadcast {
                 started: now,
                 ttl: Some(ttl),
                 ids: Vec::new(),
+                restores: Vec::new(),
             };
         }
         assert_eq!(
@@ -306,13 +320,16 @@ impl Broadcast {
 
     /// Returns the number of nodes whose reply has such a meaning.
     fn count(&self, sent: &mut SentLog, matches: impl Fn(Meaning) -> bool) -> usize {
-        self.ids
-            .iter()
-            .filter(|id| {
-                sent.find(**id)
-                    .and_then(|sent| sent.meaning)
-                    .is_some_and(&matches)
-            })
-            .count()
+        let mut fits = |id: CommandId| {
+            let meaning = sent.find(id).and_then(|sent| sent.meaning);
+            meaning.is_some_and(&matches)
+        };
+
+        let mut count = 0;
+        for (index, id) in self.ids.iter().enumerate() {
+            let mut restores = self.restores.iter().filter(|it| it.0.index() == index);
+            count += usize::from(fits(*id) || restores.any(|it| fits(it.1)));
+        }
+        count
     }
 }
