@@ -1,9 +1,9 @@
 //! Runs the model checker.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
-use stateright::{Checker, HasDiscoveries, Model, Property};
+use stateright::{Checker, HasDiscoveries, Model, Path, Property};
 
 use crate::action::Action;
 use crate::setup::Setup;
@@ -57,7 +57,12 @@ pub fn explore(setup: &Setup, pinned: usize) -> BTreeSet<&'static str> {
 }
 
 /// Visits every world. Returns the properties that do not hold, and the number of worlds.
-fn visit(setup: &Setup) -> (BTreeSet<&'static str>, usize) {
+pub(crate) fn visit<M>(setup: &M) -> (BTreeSet<&'static str>, usize)
+where
+    M: Model + Clone + Send + Sync + 'static,
+    M::State: Hash + Clone + PartialEq + Send + Sync,
+    M::Action: Clone + PartialEq,
+{
     let checker = setup.clone().checker().threads(2).spawn_dfs().join();
     let mut found: BTreeSet<_> = checker.discoveries().into_keys().collect();
     for property in setup.properties() {
@@ -83,6 +88,16 @@ fn visit(setup: &Setup) -> (BTreeSet<&'static str>, usize) {
 /// If the property holds everywhere.
 #[must_use]
 pub fn counterexample(setup: &Setup, property: &'static str) -> String {
+    timeline(setup, shortest_path(setup, property))
+}
+
+/// Returns a shortest path to a world in which the property does not hold.
+pub(crate) fn shortest_path<M>(setup: &M, property: &'static str) -> Path<M::State, M::Action>
+where
+    M: Model + Clone + Send + Sync + 'static,
+    M::State: Hash + Clone + PartialEq + Send + Sync,
+    M::Action: Clone + PartialEq,
+{
     // Breadth-first search with one thread always finds the same shortest path.
     let finish = HasDiscoveries::AllOf([property].into());
     let checker = setup
@@ -91,10 +106,9 @@ pub fn counterexample(setup: &Setup, property: &'static str) -> String {
         .finish_when(finish)
         .spawn_bfs()
         .join();
-    let path = checker
+    checker
         .discovery(property)
-        .unwrap_or_else(|| panic!("always holds: {property}"));
-    timeline(setup, path)
+        .unwrap_or_else(|| panic!("always holds: {property}"))
 }
 
 /// Returns the hashes of all worlds that follow a tick. Does not use the model checker, so that it can be compared with

@@ -21,6 +21,7 @@ pub mod fencing;
 mod inputs;
 mod next_actions;
 mod property;
+pub mod restart;
 mod setup;
 mod timeline;
 mod world;

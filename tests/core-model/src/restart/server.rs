@@ -1,0 +1,109 @@
+//! A server with its run and its mark.
+
+use std::time::Duration;
+
+use redlock_core::{
+    Command, CommandExtras, Instant, MemoryNode, MemoryScript, Override, Pttl, Reply, RestartGuard,
+    RunInfo, RunReport, Token,
+};
+
+use super::setup::{instant, ticks};
+use crate::setup::{FENCING_KEY, RESOURCE};
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Server {
+    node: MemoryNode,
+    /// The number of restarts so far.
+    pub(super) run: u8,
+    started_at: Instant,
+    pub(super) is_marked: bool,
+    /// The guard of the rival, which connects to each run at its start.
+    pub(super) rival_guard: RestartGuard,
+}
+
+impl Server {
+    /// Creates a server that has run for long.
+    pub(super) fn new() -> Self {
+        Self {
+            node: MemoryNode::new(),
+            run: 0,
+            started_at: Instant::EPOCH,
+            is_marked: true,
+            rival_guard: RestartGuard::default(),
+        }
+    }
+
+    pub(super) fn restart(&mut self, now: u8) {
+        self.node = MemoryNode::new();
+        self.run += 1;
+        self.started_at = instant(now);
+        self.is_marked = false;
+
+        let report = self.report(now);
+        let follows_outage = true;
+        self.rival_guard = RestartGuard::default();
+        self.rival_guard
+            .observe(instant(now), &report, follows_outage);
+    }
+
+    /// Returns what a new connection learns. The uptime has whole seconds, as that of Redis.
+    pub(super) fn report(&self, now: u8) -> RunReport {
+        let age = instant(now).saturating_since(self.started_at);
+        RunReport {
+            asked_at: instant(now),
+            info: Some(RunInfo {
+                id: self.run.to_string().into(),
+                min_age: age,
+                max_age: age + ticks(1),
+            }),
+            is_marked: self.is_marked,
+        }
+    }
+
+    /// Lets the rival leave the mark, if its guard is over.
+    pub(super) fn tick(&mut self, now: u8) {
+        if self.opens_at(now) {
+            self.is_marked = true;
+            self.rival_guard.on_marked();
+        }
+    }
+
+    /// Returns whether the guard of the rival ends at this tick.
+    pub(super) fn opens_at(&self, tick: u8) -> bool {
+        self.rival_guard.mark_at() == Some(instant(tick))
+    }
+
+    pub(super) fn execute(
+        &mut self,
+        now: u8,
+        command: &Command,
+        extras: &CommandExtras,
+        overridden: Option<Override>,
+    ) -> Reply {
+        let script = overridden.map_or(MemoryScript::OfIntent, MemoryScript::Override);
+        let intent = &command.intent;
+        self.node
+            .execute_script(instant(now), RESOURCE, intent, extras, &script, None)
+    }
+
+    pub(super) fn remove_key(&mut self, now: u8) {
+        self.node.remove(instant(now), RESOURCE);
+    }
+
+    pub(super) fn has(&self, now: u8, token: Token) -> bool {
+        self.node.get(instant(now), RESOURCE) == Some(token.to_hex().as_str())
+    }
+
+    /// Returns the remaining ttl of the key.
+    pub(super) fn ttl(&self, now: u8) -> Duration {
+        match self.node.pttl(instant(now), RESOURCE) {
+            Pttl::Expires(left) => left,
+            Pttl::NoKey | Pttl::NoExpiry => Duration::ZERO,
+        }
+    }
+
+    pub(super) fn counter(&self, now: u8) -> u64 {
+        let counter = self.node.get(instant(now), FENCING_KEY);
+        counter.map_or(0, |counter| counter.parse().unwrap())
+    }
+}
