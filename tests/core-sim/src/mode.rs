@@ -3,8 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// The assumption that a scenario breaks, if any. All modes but four break one that leases depend on, and must lead to
-/// two holders at the same time, or to wrong fencing tokens.
+/// The assumption that a scenario breaks, if any. All modes but six break one that leases depend on, and must lead to
+/// two holders, or to wrong fencing tokens.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Mode {
@@ -46,11 +46,21 @@ pub enum Mode {
     /// Like [`LateExtension`](Self::LateExtension), but a server refuses an extension if the key has changed since it was
     /// sent. This is how leases on etcd work, and it prevents two holders.
     NamedRevision,
+    /// Servers restart without their data, and clients have the default guard. Each holder reaches the server within
+    /// the guard and restores its keys. This prevents two holders, and keeps each lease.
+    Restore,
+    /// Like [`Restore`](Self::Restore), but clients acquire during the guard.
+    RestoreWithoutGuard,
+    /// Like [`Restore`](Self::Restore), but some clients are cut off from the server beyond the guard. Two can then hold
+    /// the lease at once, but the first learns of its loss when it reaches the server.
+    CutOff,
+    /// Like [`CutOff`](Self::CutOff), but a restore counts without proof, so the first holder goes on.
+    CutOffWithoutProof,
 }
 
 impl Mode {
     /// All modes.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 20] = [
         Self::Sound,
         Self::ClockJump,
         Self::RestartEmpty,
@@ -67,6 +77,10 @@ impl Mode {
         Self::LostCounter,
         Self::LateExtension,
         Self::NamedRevision,
+        Self::Restore,
+        Self::RestoreWithoutGuard,
+        Self::CutOff,
+        Self::CutOffWithoutProof,
     ];
 
     /// Returns whether the mode must lead to a violation.
@@ -74,14 +88,30 @@ impl Mode {
     pub const fn is_unsafe(self) -> bool {
         !matches!(
             self,
-            Self::Sound | Self::SharedServer | Self::GuardedRestart | Self::NamedRevision
+            Self::Sound
+                | Self::SharedServer
+                | Self::GuardedRestart
+                | Self::NamedRevision
+                | Self::Restore
+                | Self::CutOff
         )
+    }
+
+    /// Returns whether clients have the default guard, and restore their keys after a restart.
+    pub(crate) const fn restores(self) -> bool {
+        matches!(self, Self::Restore | Self::RestoreWithoutGuard) || self.cuts_off()
+    }
+
+    /// Returns whether clients may reach a restarted server only after its guard.
+    pub(crate) const fn cuts_off(self) -> bool {
+        matches!(self, Self::CutOff | Self::CutOffWithoutProof)
     }
 
     /// Returns the only invariant that is checked, unless all are.
     pub(crate) const fn checked_invariant(self) -> Option<&'static str> {
         match self {
-            Self::Sound => None,
+            Self::Sound | Self::Restore | Self::CutOff => None,
+            Self::CutOffWithoutProof => Some("continuity"),
             Self::LostCounter => Some("fencing"),
             _ => Some("exclusion"),
         }
@@ -107,6 +137,10 @@ impl Mode {
             Self::LostCounter => "lost-counter",
             Self::LateExtension => "late-extension",
             Self::NamedRevision => "named-revision",
+            Self::Restore => "restore",
+            Self::RestoreWithoutGuard => "restore-without-guard",
+            Self::CutOff => "cut-off",
+            Self::CutOffWithoutProof => "cut-off-without-proof",
         }
     }
 }

@@ -79,6 +79,16 @@ fn short_restart_guard_gives_two_holders() {
 }
 
 #[test]
+fn restore_without_the_guard_gives_two_holders() {
+    assert_two_holders_within(Mode::RestoreWithoutGuard, 200);
+}
+
+#[test]
+fn restore_without_proof_keeps_a_lease_that_another_client_has_had() {
+    assert_violation_within("continuity", Mode::CutOffWithoutProof, 200);
+}
+
+#[test]
 fn same_server_for_some_clients_gives_two_holders() {
     assert_two_holders_within(Mode::SameServer, 3_000);
 }
@@ -142,7 +152,7 @@ fn extension_that_names_the_revision_is_safe() {
 
 #[test]
 fn every_unsafe_mode_has_a_test_here() {
-    let tested = 12;
+    let tested = 14;
     assert_eq!(
         Mode::ALL
             .into_iter()

@@ -3,6 +3,7 @@
 //! They see the inputs and outputs of the machines, the keys on the servers and the true time. They know nothing of how
 //! a machine decides.
 
+mod continuity;
 mod exclusion;
 mod fencing;
 mod keys;
@@ -18,11 +19,12 @@ use crate::system::events::Request;
 use crate::system::participants::Participants;
 use crate::violation::InvariantViolation;
 
+use continuity::Continuity;
 use fencing::Fencing;
 use keys::leftover::Leftover;
 use keys::span::Spans;
 use keys::verdict::Verdict;
-use keys::{expiry, quorum_holds_key, refusal};
+use keys::{expiry, quorum_holds_key, refusal, restore};
 use machine::bounds::Bounds;
 use machine::deadline::Deadline;
 use machine::next_timeout;
@@ -31,13 +33,15 @@ use machine::one_final_event::OneFinalEvent;
 /// Checks all invariants.
 #[derive(Debug)]
 pub(crate) struct Oracle {
-    /// `false` in modes that break an assumption. Then only [`exclusion`] or [`fencing`] counts.
+    mode: Mode,
+    /// `false` in modes that break an assumption. Then only some invariants count, mostly [`exclusion`].
     strict: bool,
     /// Whether fencing tokens are checked.
     checks_fencing: bool,
     /// Requests may be delivered twice. A repeated acquire can put a token back on a node that was free of it.
     requests_repeat: bool,
     longest_ttl: u64,
+    continuity: Continuity,
     fencing: Fencing,
     one_final_event: OneFinalEvent,
     deadline: Deadline,
@@ -50,10 +54,12 @@ pub(crate) struct Oracle {
 impl Oracle {
     pub(crate) fn new(options: &Options, mode: Mode) -> Self {
         Self {
+            mode,
             strict: mode == Mode::Sound,
-            checks_fencing: matches!(mode, Mode::Sound | Mode::LostCounter),
+            checks_fencing: matches!(mode, Mode::Sound | Mode::LostCounter | Mode::Restore),
             requests_repeat: options.network.repeat_request > 0,
             longest_ttl: options.longest_ttl,
+            continuity: Continuity::default(),
             fencing: Fencing::new(options),
             one_final_event: OneFinalEvent::default(),
             deadline: Deadline::default(),
@@ -66,6 +72,7 @@ impl Oracle {
 
     /// Starts the records of a new handle, or of one whose process has restarted.
     pub(crate) fn reset(&mut self, handle: usize) {
+        self.continuity.reset(handle);
         self.fencing.reset(handle);
         self.one_final_event.reset(handle);
         self.deadline.reset(handle);
@@ -188,6 +195,12 @@ impl Oracle {
         {
             self.fencing.acquired(participants, handle, *fencing)?;
         }
+        if self.mode.cuts_off() {
+            self.continuity.event(participants, handle, event)?;
+        }
+        if self.mode == Mode::Restore {
+            restore::check_kept(participants, handle, event)?;
+        }
         if !self.strict {
             return Ok(());
         }
@@ -223,7 +236,12 @@ impl Oracle {
         handle: usize,
         drained: &Drained,
     ) -> Result<bool, InvariantViolation> {
-        exclusion::check(participants, handle)?;
+        if !self.mode.cuts_off() {
+            exclusion::check(participants, handle)?;
+        }
+        if self.mode == Mode::Restore && participants.handles[handle].machine.is_settled() {
+            restore::check_no_key(participants, handle)?;
+        }
         if !self.strict {
             return Ok(false);
         }
@@ -239,6 +257,25 @@ impl Oracle {
         }
         self.one_final_event.at_rest(participants, handle)?;
         self.leftover.settled(participants, handle, &self.verdict)
+    }
+
+    /// Checks the handles of a client that has probed its servers.
+    pub(crate) fn probed(
+        &self,
+        participants: &Participants,
+        client: usize,
+    ) -> Result<(), InvariantViolation> {
+        for (handle, state) in participants.handles.iter().enumerate() {
+            if state.client != client {
+                continue;
+            }
+
+            self.continuity.probed(participants, handle)?;
+            if self.mode == Mode::Restore && continuity::has_checked_all(participants, handle) {
+                quorum_holds_key::check(participants, handle)?;
+            }
+        }
+        Ok(())
     }
 
     /// Checks that all machines are at rest and all keys gone, at the end of the scenario.

@@ -46,6 +46,8 @@ fn draw_config(choices: &mut Choices, scale: u64, drift_ppm: u32) -> Config {
         .drift_factor(factor)
         .attempts(choices.between(1, 4) as u32)
         .retry_delay(span(choices.between(scale * MS / 10, scale * MS / 2)))
+        .auto_renew(Renewal::Off)
+        .fencing_by_clock(false)
         .repair(choices.chance(300));
     if choices.chance(500) {
         builder = builder.operation_timeout(span(choices.between(MS, (millis * MS).max(MS))));

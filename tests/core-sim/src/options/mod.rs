@@ -5,6 +5,7 @@ pub(crate) mod behaviour;
 pub(crate) mod client;
 mod fencing;
 pub(crate) mod network;
+mod restore;
 
 use std::time::Duration;
 
@@ -76,6 +77,8 @@ pub(crate) enum FaultKind {
     Pause,
     /// The process of a client ends, and a new one starts.
     Die,
+    /// A server crashes, and is back within seconds without its data. Only the guard and the restores make that safe.
+    Restart,
     /// Breaks an assumption: a server loses its data and is back at once.
     Forget,
     /// Breaks an assumption: the clock of a server jumps forward.
@@ -99,7 +102,11 @@ const TOLERATED: [FaultKind; 9] = [
 impl Options {
     pub(crate) fn draw(choices: &mut Choices, mode: Mode) -> Self {
         let servers = choices.pick(&[1, 3, 3, 5]);
-        let scale = choices.pick(&[100, 8, 20, 50, 1_000]);
+        let scale = if mode.restores() {
+            restore::TTL_MS
+        } else {
+            choices.pick(&[100, 8, 20, 50, 1_000])
+        };
         let ttl = scale * MS;
         let drift_ppm = choices.pick(&[10_000, 0, 1_000, 50_000, 200_000]);
         let resources = if choices.chance(200) {
@@ -266,6 +273,9 @@ impl Options {
                 self.behaviour.extend_by_config_ttl = true;
                 self.faults.clear();
             }
+            Mode::Restore | Mode::RestoreWithoutGuard | Mode::CutOff | Mode::CutOffWithoutProof => {
+                self.draw_restores(choices);
+            }
             Mode::StoppedClock => self.faults = vec![FaultKind::Pause],
             Mode::LostCounter => {
                 if self.servers.len() == 1 {
@@ -310,6 +320,8 @@ impl Options {
         let builder = Config::builder().ttl(span).fencing_by_clock(by_clock);
         let builder = builder.drift_factor(f64::from(self.drift_ppm) / 1e6);
         builder
+            .auto_renew(Renewal::Off)
+            .repair(false)
             .retry_delay(span / 10)
             .operation_timeout(span)
             .build()

@@ -111,8 +111,12 @@ pub enum Coverage {
     Died,
     /// A machine refused a request because of its state.
     RequestRefused,
-    /// An acquire was not sent because of the restart guard.
+    /// An acquire or a restore was not sent because of the restart guard.
     KeptBack,
+    /// A server crashed and came back within seconds, without its data.
+    Restarted,
+    /// A holder set its key again after a restart, with proof.
+    Restored,
     /// A machine got a hint for a key that it watches.
     Hinted,
     /// A hint caused an attempt.
@@ -147,7 +151,7 @@ pub enum Coverage {
 
 impl Coverage {
     /// All situations.
-    pub const ALL: [Self; 69] = [
+    pub const ALL: [Self; 71] = [
         Self::Acquired,
         Self::AcquiredBoth,
         Self::AcquiredLater,
@@ -202,6 +206,8 @@ impl Coverage {
         Self::Died,
         Self::RequestRefused,
         Self::KeptBack,
+        Self::Restarted,
+        Self::Restored,
         Self::Hinted,
         Self::HintedAttempt,
         Self::AdmissionDelayed,
@@ -222,10 +228,13 @@ impl Coverage {
 
 impl Coverage {
     /// Returns whether the situation hardly ever occurs while all assumptions hold. A quorum refuses the holder of a
-    /// lease only after servers have lost data, and only restart guards keep an acquire back.
+    /// lease only after servers have lost data, and only the modes with a restart guard have the others.
     #[must_use]
     pub const fn is_exceptional(self) -> bool {
-        matches!(self, Self::LostRefused | Self::KeptBack)
+        matches!(
+            self,
+            Self::LostRefused | Self::KeptBack | Self::Restarted | Self::Restored
+        )
     }
 }
 

@@ -25,6 +25,8 @@ pub(crate) enum SimEvent {
     UserActs(usize),
     /// The attempt of a handle is admitted, if one waits.
     Admitted(usize),
+    /// A client probes its servers, and connects to those that have restarted.
+    Probe(usize),
     /// The next fault starts.
     FaultStarts,
     /// The healing phase starts: there are no more faults.
@@ -74,6 +76,9 @@ pub(crate) struct ReplyMessage {
     pub(crate) is_acquire: bool,
     /// The command was not a delete.
     pub(crate) is_vote: bool,
+    pub(crate) is_restore: bool,
+    /// The server had the mark of the guard after the command.
+    pub(crate) is_marked: bool,
     pub(crate) result: Result<Reply, Fault>,
 }
 
@@ -114,6 +119,8 @@ impl ReplyMessage {
             sent_at: request.sent_at,
             is_acquire: request.command.intent.acquires(),
             is_vote: !matches!(request.command.intent, Intent::CompareAndDelete { .. }),
+            is_restore: matches!(request.overridden, Some(Override::Restore(_))),
+            is_marked: false,
             result,
         }
     }

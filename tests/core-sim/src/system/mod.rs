@@ -1,5 +1,6 @@
 //! The simulated system: clients with their handles, servers, and the messages between them.
 
+pub(crate) mod connection;
 pub(crate) mod events;
 pub(crate) mod own_leases;
 pub(crate) mod participants;

@@ -9,6 +9,7 @@ use redlock_core::{Config, Instant, LeaseMachine, LeaseSpec, Token};
 use crate::clock::Clock;
 use crate::mode::Mode;
 use crate::options::{Options, RESOURCES, overlap};
+use crate::system::connection::Connection;
 use crate::system::events::Message;
 use crate::system::restart_guard::RestartGuard;
 use crate::system::sabotage::Sabotage;
@@ -25,6 +26,8 @@ pub(crate) struct Client {
     pub(crate) route: Vec<usize>,
     /// One restart guard for each server; empty if the client has none.
     pub(crate) guards: Vec<RestartGuard>,
+    /// One connection for each server; empty unless the client restores its keys.
+    pub(crate) connections: Vec<Connection>,
     pub(crate) paused: bool,
     /// The id of its current or last suspension.
     pub(crate) fault_id: u64,
@@ -110,11 +113,17 @@ impl Participants {
         route: Vec<usize>,
     ) -> usize {
         let (guards, inbox) = (self.new_restart_guards(), VecDeque::new());
+        let connections = if self.mode.restores() {
+            vec![Connection::default(); self.servers.len()]
+        } else {
+            Vec::new()
+        };
         let client = Client {
             clock,
             wall_clock_error,
             route,
             guards,
+            connections,
             paused: false,
             fault_id: 0,
             inbox,

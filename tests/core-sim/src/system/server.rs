@@ -31,6 +31,8 @@ pub(crate) struct Server {
     /// The requests that the node has not replied to, with their ids. Rarely more than one.
     requests: Vec<(u64, Request)>,
     last_id: u64,
+    /// The last run that has got the mark of the guard. The first one has it from its start.
+    marked_run: u64,
     own_leases: Option<OwnLeases>,
 }
 
@@ -53,6 +55,7 @@ impl Server {
             fault_id: 0,
             requests: Vec::new(),
             last_id: 0,
+            marked_run: 0,
             own_leases,
         }
     }
@@ -159,6 +162,14 @@ impl Server {
 
     pub(crate) const fn restarts(&self) -> u64 {
         self.node.restarts()
+    }
+
+    pub(crate) const fn mark(&mut self) {
+        self.marked_run = self.restarts();
+    }
+
+    pub(crate) const fn is_marked(&self) -> bool {
+        self.marked_run == self.restarts()
     }
 
     /// Returns the uptime by the server's own clock.

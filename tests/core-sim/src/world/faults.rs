@@ -45,6 +45,12 @@ impl World {
             | FaultKind::ReadOnly => {
                 return self.impair_server(server, fault, span);
             }
+            FaultKind::Restart if self.may_restart(server) => {
+                let outage = self.choices.between(0, 3_000 * MS);
+                self.cut_off_some_clients(server, outage);
+                return self.impair_server(server, fault, outage);
+            }
+            FaultKind::Restart => {}
             FaultKind::Forget => {
                 self.trace.record(self.participants.now, || {
                     format!("server {server} restarts without its data")
@@ -141,6 +147,10 @@ impl World {
                     "crashes, and loses its data",
                     longest + drift + span / 4,
                 )
+            }
+            FaultKind::Restart => {
+                target.crash(false);
+                (Coverage::Restarted, "crashes, and loses its data", span)
             }
             _ => {
                 target.make_read_only();

@@ -44,8 +44,14 @@ impl World {
                 &command.intent,
             )
         });
-        let (server_run, allowed) =
+        let (mut server_run, allowed) =
             connected.map_or((None, Ok(())), |(run, allowed)| (Some(run), allowed));
+        let mut kept_back = allowed.err().map(Err);
+        if let Some(connection) = self.participants.clients[client].connections.get(server) {
+            let mode = self.participants.mode;
+            kept_back = connection.keep_back(mode, local, &command.intent, overridden);
+            server_run = connection.run();
+        }
         let mut request = Request {
             handle,
             incarnation,
@@ -59,8 +65,8 @@ impl World {
             gets_reply: true,
             server_run,
         };
-        if let Err(fault) = allowed {
-            return self.reject_quarantined(&request, fault);
+        if let Some(result) = kept_back {
+            return self.keep_back(&request, result);
         }
 
         let network = &mut self.network;
@@ -118,13 +124,17 @@ impl World {
             .add(at, SimEvent::RequestArrives(Box::new(request)));
     }
 
-    /// Fails a request instead of sending it, because the restart guard keeps it back.
-    fn reject_quarantined(&mut self, request: &Request, fault: Fault) {
+    /// Answers a request instead of sending it, because the restart guard keeps it back.
+    fn keep_back(&mut self, request: &Request, result: Result<Reply, Fault>) {
         let now = self.participants.now;
         self.summary.count(Coverage::KeptBack);
         self.trace.record(now, || {
+            let why = match &result {
+                Ok(_) => "there is no proof".to_owned(),
+                Err(fault) => fault.to_string(),
+            };
             format!(
-                "  {} is not sent to server {}: {fault}",
+                "  {} is not sent to server {}: {why}",
                 describe::command(&self.participants, request),
                 request.server
             )
@@ -132,7 +142,7 @@ impl World {
         self.oracle.request_done(request);
         self.events.add(
             now,
-            SimEvent::ReplyArrives(Box::new(ReplyMessage::new(request, Err(fault)))),
+            SimEvent::ReplyArrives(Box::new(ReplyMessage::new(request, result))),
         );
     }
 
@@ -225,7 +235,10 @@ impl World {
             });
             return;
         };
-        let reply = ReplyMessage::new(request, result);
+        let reply = ReplyMessage {
+            is_marked: self.participants.servers[request.server].is_marked(),
+            ..ReplyMessage::new(request, result)
+        };
         if network.draws(&mut self.choices, network.options.repeat_reply) {
             let again = at
                 + self
@@ -254,7 +267,8 @@ impl World {
     }
 
     /// Passes a reply to its machine, if that still exists.
-    pub(super) fn handle_reply(&mut self, reply: ReplyMessage) -> bool {
+    pub(super) fn handle_reply(&mut self, mut reply: ReplyMessage) -> bool {
+        self.demand_proof(&mut reply);
         let ReplyMessage {
             handle,
             incarnation,
@@ -264,6 +278,7 @@ impl World {
             is_acquire,
             is_vote,
             result,
+            ..
         } = reply;
         if self.participants.handles[handle].incarnation != incarnation {
             return false;

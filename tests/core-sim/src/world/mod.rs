@@ -6,6 +6,7 @@ mod hints;
 mod machines;
 mod messages;
 mod network;
+mod restarts;
 pub(crate) mod state;
 mod user;
 
@@ -77,6 +78,7 @@ impl World {
                 SimEvent::TimerFires(handle) => self.fire_timer(handle)?,
                 SimEvent::UserActs(handle) => self.act(handle)?,
                 SimEvent::Admitted(handle) => self.admit(handle)?,
+                SimEvent::Probe(client) => self.probe(client)?,
                 SimEvent::FaultStarts => self.inject()?,
                 SimEvent::FaultEnds(end) => self.recover(end)?,
                 SimEvent::HealingStarts => self.start_healing()?,

@@ -12,7 +12,7 @@ use crate::report::coverage::CoverageCounter;
 use crate::report::describe;
 use crate::report::summary::Summary;
 use crate::report::trace::Trace;
-use crate::system::events::EventQueue;
+use crate::system::events::{EventQueue, SimEvent};
 use crate::system::participants::Participants;
 use crate::system::per_handle::PerHandle;
 use crate::violation::InvariantViolation;
@@ -101,6 +101,11 @@ impl World {
             summary: Summary::default(),
             trace,
         };
+        if mode.restores() {
+            for client in 0..world.participants.clients.len() {
+                world.events.add(0, SimEvent::Probe(client));
+            }
+        }
         for handle in 0..world.participants.handles.len() {
             world.reset_handle(handle);
             world.schedule_first_action(handle);
