@@ -6,8 +6,8 @@
 //! passes the lease to another process, which *takes it over*. It begins with an extension that
 //! must get its whole ttl (`needs_whole_ttl`).
 //!
-//! A node that has lacked our key may have voted for another client. So a repair *suspends* its node,
-//! whose yes counts again only after the other nodes have granted a round.
+//! A node that has lacked our key may have voted for another client. So a repair *suspends* its
+//! node, whose yes counts again only after the other nodes have granted a round.
 //!
 //! A renewal whose round has ended without the replies of a quorum is *late*. These replies still
 //! count for it while the lease is held.

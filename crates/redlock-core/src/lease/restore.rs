@@ -21,12 +21,12 @@ use crate::time::Instant;
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 impl LeaseMachine {
-    /// Tells the machine that a node may have forgotten our key. For our own crates, and not part of
-    /// the API.
+    /// Tells the machine that a node may have forgotten our key. For our own crates, and not part
+    /// of the API.
     ///
     /// Call it before passing on any reply of the new run, also during an acquire: the node may
-    /// have voted already. The driver must heed `override_of`, and pass on the yes to a restore only
-    /// if its [`RestartGuard`] has proof.
+    /// have voted already. The driver must heed `override_of`, and pass on the yes to a restore
+    /// only if its [`RestartGuard`] has proof.
     #[doc(hidden)]
     pub fn handle_restart(&mut self, now: Instant, node: NodeId) {
         self.input(now, |machine| {

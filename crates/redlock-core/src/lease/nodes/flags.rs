@@ -1,5 +1,5 @@
-//! Keeps the independent facts about one node in a single byte, because each lease has them for each
-//! of its nodes.
+//! Keeps the independent facts about one node in a single byte, because each lease has them for
+//! each of its nodes.
 
 /// A fact about one node.
 #[derive(Clone, Copy, Debug)]
