@@ -85,7 +85,7 @@ fn restore_without_the_guard_gives_two_holders() {
 
 #[test]
 fn restore_without_proof_keeps_a_lease_that_another_client_has_had() {
-    assert_violation_within("continuity", Mode::CutOffWithoutProof, 200);
+    assert_violation_within("continuity", Mode::CutOffWithoutProof, 1_000);
 }
 
 #[test]

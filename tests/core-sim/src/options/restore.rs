@@ -24,6 +24,11 @@ impl Options {
         };
         self.behaviour.timer_delay = 0;
 
+        // Only a short lease can begin and end while another holder is cut off.
+        if choices.chance(500) {
+            self.behaviour.think_time = (self.ttl / 100, self.ttl / 4);
+        }
+
         self.fenced = [choices.chance(500); RESOURCES];
         self.wall_clock_error = Some(0);
 

@@ -80,13 +80,13 @@ impl Connection {
         let follows_outage = self.run.replace(server.restarts()).is_some();
         self.connected_at = now;
 
-        // Redis tells its uptime in whole seconds.
+        // Redis tells its uptime as a difference of whole seconds, so a client must allow for a second either way.
         let uptime = server.uptime(now).as_secs();
         let report = RunReport {
             asked_at: local,
             info: Some(RunInfo {
                 id: server.restarts().to_string().into(),
-                min_age: Duration::from_secs(uptime),
+                min_age: Duration::from_secs(uptime.saturating_sub(1)),
                 max_age: Duration::from_secs(uptime.saturating_add(1)),
             }),
             is_marked: server.is_marked(),

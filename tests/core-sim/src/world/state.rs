@@ -75,7 +75,12 @@ impl World {
         }
         let mut driver = forked.fork().fork().fork().fork().fork();
         let has_driver = mode == Mode::Sound && driver.chance(500);
-        let hints = HintOptions::draw(&mut forked, options.ttl);
+        let mut hints = HintOptions::draw(&mut forked, options.ttl);
+        if mode.restores() {
+            // Each attempt brings further hints without a cause. With long waits on a fast network, that would take more
+            // events than a scenario may have.
+            hints.spurious = 0;
+        }
         trace.header(|| describe::options(&options, &hints));
         let offset = choices.below(100_000);
         let participants = Participants::new(&options, mode, |server| offset * server as u64)?;
