@@ -12,7 +12,7 @@ use crate::report::coverage::CoverageCounter;
 use crate::report::describe;
 use crate::report::summary::Summary;
 use crate::report::trace::Trace;
-use crate::system::events::EventQueue;
+use crate::system::events::{EventQueue, SimEvent};
 use crate::system::participants::Participants;
 use crate::system::per_handle::PerHandle;
 use crate::violation::InvariantViolation;
@@ -75,7 +75,12 @@ impl World {
         }
         let mut driver = forked.fork().fork().fork().fork().fork();
         let has_driver = mode == Mode::Sound && driver.chance(500);
-        let hints = HintOptions::draw(&mut forked, options.ttl);
+        let mut hints = HintOptions::draw(&mut forked, options.ttl);
+        if mode.restores() {
+            // Each attempt brings further hints without a cause. With long waits on a fast network, that would take more
+            // events than a scenario may have.
+            hints.spurious = 0;
+        }
         trace.header(|| describe::options(&options, &hints));
         let offset = choices.below(100_000);
         let participants = Participants::new(&options, mode, |server| offset * server as u64)?;
@@ -101,6 +106,11 @@ impl World {
             summary: Summary::default(),
             trace,
         };
+        if mode.restores() {
+            for client in 0..world.participants.clients.len() {
+                world.events.add(0, SimEvent::Probe(client));
+            }
+        }
         for handle in 0..world.participants.handles.len() {
             world.reset_handle(handle);
             world.schedule_first_action(handle);
