@@ -54,39 +54,47 @@ fn play(case: Case, config: &Config) -> Outcome {
         }
     };
 
-    simulate_with(configure, case.nodes, 2, case.distance, async |world, managers| {
-        let resource = world.scenario.resources[0];
-        let lease = managers[0].lock(resource).acquire().await.unwrap();
-        pause(case.held_for).await;
+    simulate_with(
+        configure,
+        case.nodes,
+        2,
+        case.distance,
+        async |world, managers| {
+            let resource = world.scenario.resources[0];
+            let lease = managers[0].lock(resource).acquire().await.unwrap();
+            pause(case.held_for).await;
 
-        for node in 0..case.nodes {
-            let mut state = world.state();
-            if case.is_silent {
-                state.drop_packets(node, case.down_for);
+            for node in 0..case.nodes {
+                let mut state = world.state();
+                if case.is_silent {
+                    state.drop_packets(node, case.down_for);
+                }
+                state.has_faults = true;
+                state.begin_fault(NodeFault::RestartEmpty, node, case.down_for);
+                state.has_faults = false;
             }
-            state.has_faults = true;
-            state.begin_fault(NodeFault::RestartEmpty, node, case.down_for);
-            state.has_faults = false;
-        }
-        pause(case.down_for).await;
+            pause(case.down_for).await;
 
-        let rival = managers[1].lock(resource);
-        let second = rival.acquire_within(duration(1_000)).await;
-        match (lease.is_valid(), second) {
-            (true, Ok(_)) => Outcome::TwoHolders,
-            (false, _) => Outcome::Lost,
-            (true, Err(_)) => {
-                lease.release().await.unwrap();
-                drop(rival.acquire().await.unwrap());
-                Outcome::Kept
+            let rival = managers[1].lock(resource);
+            let second = rival.acquire_within(duration(1_000)).await;
+            match (lease.is_valid(), second) {
+                (true, Ok(_)) => Outcome::TwoHolders,
+                (false, _) => Outcome::Lost,
+                (true, Err(_)) => {
+                    lease.release().await.unwrap();
+                    drop(rival.acquire().await.unwrap());
+                    Outcome::Kept
+                }
             }
-        }
-    })
+        },
+    )
 }
 
 #[test]
 fn lease_is_kept_through_a_restart() {
-    let outcomes = cases().into_iter().map(|it| (it, play(it, &Config::default())));
+    let outcomes = cases()
+        .into_iter()
+        .map(|it| (it, play(it, &Config::default())));
     let failed: Vec<_> = outcomes.filter(|(_, it)| *it != Outcome::Kept).collect();
 
     assert!(failed.is_empty(), "{failed:#?}");

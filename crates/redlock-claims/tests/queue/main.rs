@@ -21,6 +21,7 @@ mod limits;
 mod memory;
 mod no_password;
 mod readme;
+mod restart;
 mod runtimes;
 mod stats;
 mod stored;

@@ -144,8 +144,12 @@ impl ConfigBuilder {
     }
 
     /// Lets an automatic renewal store the token again at nodes that have lost it, for example
-    /// because they were down at the acquire. On by default. A repair never counts towards the
-    /// quorum of its renewal, and has no effect on a single node.
+    /// because they were down at the acquire. On by default, and without effect on a single node.
+    ///
+    /// By default, a repaired node counts once the other nodes have granted a renewal, which shows
+    /// that no other client has had the lease. With `repair(true)` it counts from the next renewal
+    /// on. That keeps a lease whose bare majority loses a node before the repair. But a holder that
+    /// is cut off from a restarting node may then never learn of a second holder.
     pub const fn repair(mut self, repair: bool) -> Self {
         self.repair = Some(repair);
         self

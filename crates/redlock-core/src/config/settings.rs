@@ -198,7 +198,7 @@ impl Config {
         !matches!(self.repair, Some(false))
     }
 
-    /// Whether the user has set `repair(true)`. For `redlock-claims`, and not part of the API.
+    /// Whether the user has set `repair(true)`. For our own crates, and not part of the API.
     #[doc(hidden)]
     #[must_use]
     pub const fn demands_repair(&self) -> bool {

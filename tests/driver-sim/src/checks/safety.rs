@@ -185,7 +185,8 @@ impl State {
         let (name, node) = (Short(token), command.node);
         let server = self.links[command.link].server;
         if command.is_restore {
-            let message = format_args!("server {server} has not restarted, and is to restore {name}");
+            let message =
+                format_args!("server {server} has not restarted, and is to restore {name}");
             return self.require("guard", self.servers[server].started_at.is_some(), message);
         }
         if let (Some(guard), Some(started_at)) =

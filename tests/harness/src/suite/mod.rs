@@ -72,6 +72,7 @@ macro_rules! suite {
         }
         $crate::suite! { @module $adapter, $block_on,
             lease::renewal: [
+                #[ignore = "slow"] each_kind_of_lock_is_renewed_by_default,
                 #[ignore = "slow"] renewal_ends_with_the_release,
                 #[ignore = "slow"] renewals_keep_their_interval,
                 extension_refused_by_a_quorum_ends_the_lease,
@@ -147,7 +148,7 @@ macro_rules! suite {
             server::broken_node: [
                 #[ignore = "slow"] a_node_that_is_frozen,
                 #[ignore = "slow"] a_node_that_is_killed,
-                a_node_that_restarts_empty,
+                a_node_that_restarts_empty_without_a_guard,
                 a_node_that_restarts_with_its_data,
                 #[ignore = "slow"] a_node_that_is_slow,
                 #[ignore = "slow"] a_node_that_pauses_its_clients,
@@ -164,7 +165,7 @@ macro_rules! suite {
                 different_counters_cost_no_attempt,
                 tokens_increase_while_a_minority_is_down,
                 #[ignore = "slow"] invalid_counter_costs_one_vote,
-                tokens_follow_the_clock_on_request,
+                tokens_follow_the_clock_by_default,
                 #[ignore = "slow"] counter_is_checked_in_both_protocols,
             ]
         }

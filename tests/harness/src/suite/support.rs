@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures_util::future::{Either, join, join_all, select};
 use redlock_driver::{
     Config, ConfigBuilder, Connect, Error, IntoNode, Lock, Manager, NotAcquiredReason, Outcome,
+    Renewal,
 };
 
 use crate::harness::{
@@ -87,12 +88,14 @@ pub(super) const LONG: Duration = ms(600_000);
 pub(super) const WITHOUT_WAITING: Duration = ms(30_000);
 
 /// Settings under which no lease and no operation times out in a test. There is one attempt, so that no failure is
-/// hidden by a second one.
+/// hidden by a second one. Leases are renewed only if a test asks for it, and fencing tokens count the acquires.
 pub(super) fn long_timeouts() -> ConfigBuilder {
     Config::builder()
         .ttl(LONG)
         .operation_timeout(HANG_LIMIT)
         .attempts(1)
+        .auto_renew(Renewal::Off)
+        .fencing_by_clock(false)
 }
 
 pub(super) fn redlock<R: Adapter, N: IntoNode<R>>(

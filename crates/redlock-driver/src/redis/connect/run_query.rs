@@ -110,8 +110,7 @@ async fn cluster_outage(
     key: &str,
 ) -> Result<Option<Cause>, Cause> {
     let mut commands = PackedPipeline::with_capacity(1);
-    let digest = mark.digest.as_bytes();
-    commands.push([b"EVALSHA", digest, b"1", key.as_bytes()], 0);
+    mark.pack_read_for(key, &mut commands);
 
     let Some(Reply::Error(error)) = call(connection, commands).await?.pop() else {
         return Ok(None);
@@ -121,10 +120,17 @@ async fn cluster_outage(
     Ok(is_down.then(|| error.to_cause()))
 }
 
-/// Succeeds if the peer replies anything to `PING`.
-pub(crate) async fn ping(connection: &impl Connection) -> Result<(), Cause> {
+/// Succeeds if the peer replies anything to a command that each proxy passes on: a script for `key`,
+/// or without a key `PING`.
+pub(crate) async fn expect_reply(
+    connection: &impl Connection,
+    key: Option<&str>,
+) -> Result<(), Cause> {
     let mut commands = PackedPipeline::with_capacity(1);
-    commands.push([&b"PING"[..]], 0);
+    match key {
+        Some(key) => Mark::new(script::MARK).pack_read_for(key, &mut commands),
+        None => commands.push([&b"PING"[..]], 0),
+    }
     call(connection, commands).await.map(drop)
 }
 
@@ -160,6 +166,14 @@ impl Mark {
     /// Appends the command that reads the mark. It needs no permission besides `EVALSHA`.
     pub(crate) fn pack_read(&self, out: &mut PackedPipeline) {
         out.push([b"EVALSHA", self.digest.as_bytes(), b"0"], 0);
+    }
+
+    /// Appends the same command with a key, by which a cluster or a proxy routes it.
+    fn pack_read_for(&self, key: &str, out: &mut PackedPipeline) {
+        out.push(
+            [b"EVALSHA", self.digest.as_bytes(), b"1", key.as_bytes()],
+            0,
+        );
     }
 
     /// Returns whether the reply to a read shows that the server has the mark.

@@ -445,6 +445,7 @@ impl<S> NodeMachine<S> {
             // A dial, a test or a failover is under way already, or the node is closed.
             _ => {}
         }
+        self.silence.on_prepared();
 
         // If the request must not be risked on an untested connection, a probe goes first.
         if let Phase::TestingIdle(test) = &mut self.phase

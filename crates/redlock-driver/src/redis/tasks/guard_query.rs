@@ -6,7 +6,7 @@ use std::sync::Arc;
 use redlock_core::{Cause, ConnectStep, Problem};
 
 use super::shared::Shared;
-use crate::redis::connect::{RunReply, ping, query_run};
+use crate::redis::connect::{RunReply, expect_reply, query_run};
 use crate::redis::rules::{GuardQuery, RunQueryPlan};
 use crate::redis::socket::{Connect, Connection};
 use crate::runtime::timeout;
@@ -34,9 +34,10 @@ where
     };
 
     // Some proxies close the connection at a command without a key. A server that has failed, or a
-    // load balancer without a back end, would not reply to `PING` either.
+    // load balancer without a back end, would not reply to a command with a key either.
     let connection = open().await?;
-    if ping(&connection).await.is_err() {
+    let key = shared.lock().machine.any_key();
+    if expect_reply(&connection, key.as_deref()).await.is_err() {
         return Err(cause);
     }
 

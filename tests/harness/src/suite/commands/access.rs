@@ -340,12 +340,13 @@ pub async fn sentinel_setups_need_the_role_right<R: Adapter>() {
     );
 }
 
-/// The names of the commands that the server has denied.
+/// The names of the commands that the server has denied, without the `INFO` that the restart guard can do without.
 fn denied(server: &Server) -> Vec<String> {
     let log = redis::cmd("ACL").arg("LOG").query(&mut server.connection());
     let log: Vec<BTreeMap<String, redis::Value>> = log.unwrap();
     let object = |mut entry: BTreeMap<String, redis::Value>| -> String {
         redis::from_redis_value(entry.remove("object").unwrap()).unwrap()
     };
-    log.into_iter().map(object).collect()
+    let commands = log.into_iter().map(object);
+    commands.filter(|command| command != "info").collect()
 }

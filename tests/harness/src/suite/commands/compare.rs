@@ -1,5 +1,7 @@
 //! Commands that compare the token before they delete or extend a key: in scripts, and as single commands.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use redlock_driver::{Config, Error, Lease, Lock, LockLost, LossReason, Manager};
 
@@ -9,8 +11,9 @@ use crate::suite::support::{
 };
 
 fn config() -> Config {
-    // Some tests check the new ttl of an extended lease.
-    long_timeouts().ttl(ms(20_000)).build().unwrap()
+    // Some tests check the new ttl of an extended lease, and some count the commands.
+    let config = long_timeouts().ttl(ms(20_000));
+    config.restart_guard(Duration::ZERO).build().unwrap()
 }
 
 /// A user without the right to use scripts, on the server under test.
@@ -104,9 +107,10 @@ pub async fn lease_takes_three_commands<R: Adapter>() {
     for _ in 0..10 {
         cycle(&manager).await;
     }
+    // Two calls of `EVAL` are the marks that the harness has left.
     assert_eq!(
         ["set", "eval", "evalsha"].map(|name| server.command_calls(name)),
-        [10, 3, 18]
+        [10, 3 + 2, 18]
     );
     assert_eq!(server.info("errorstat_NOSCRIPT"), None);
 }

@@ -26,11 +26,12 @@ const REFUSALS: [Option<Refusal>; 5] = [
     Some(Refusal::Close),
 ];
 
-/// For its first lease, a manager sends only scripts. From the second lease on it also sends `SET`.
+/// For its first lease, a manager without a restart guard sends only scripts. From the second lease on it also sends `SET`.
 pub async fn lease_needs_only_scripts<R: Adapter>() {
     for refusal in REFUSALS {
         let server = FakeRedis::refusing(Capabilities::OLD, refusal);
-        let manager: Manager<R> = Manager::single(server.url(), config()).unwrap();
+        let unguarded = config().to_builder().restart_guard(ms(0));
+        let manager = Manager::<R>::single(server.url(), unguarded.build().unwrap()).unwrap();
         let lock = manager
             .lock("lock")
             .ttl(ms(6_000))

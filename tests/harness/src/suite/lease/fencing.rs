@@ -1,6 +1,6 @@
 //! Fencing tokens on real servers.
 
-use redlock_driver::{Error, Manager};
+use redlock_driver::{Config, Error, Manager};
 
 use crate::harness::{HANG_LIMIT, Primary, own_servers, shared_primaries};
 use crate::suite::support::{
@@ -148,19 +148,19 @@ pub async fn invalid_counter_costs_one_vote<R: Adapter>() {
     }
 }
 
-/// With `fencing_by_clock`, the tokens of one node go on from those that were small numbers.
-pub async fn tokens_follow_the_clock_on_request<R: Adapter>() {
+/// By default, the tokens of one node go on from those that were small numbers.
+pub async fn tokens_follow_the_clock_by_default<R: Adapter>() {
     let nodes = shared_primaries(1);
-    let config = long_timeouts();
-    let small: Manager<R> =
-        Manager::single(nodes[0].url(), config.clone().build().unwrap()).unwrap();
-    let by_clock = config.fencing_by_clock(true).build().unwrap();
+    let small = long_timeouts().fencing_by_clock(false).build().unwrap();
+    let small: Manager<R> = Manager::single(nodes[0].url(), small).unwrap();
+    let by_clock = Config::builder().operation_timeout(HANG_LIMIT).ttl(LONG);
+    let by_clock = by_clock.build().unwrap();
     let by_clock: Manager<R> = Manager::single(nodes[0].url(), by_clock).unwrap();
     let (key, fence) = (key("clock"), key("clock-fence"));
     assert_eq!(next_token(&small, &key, &fence).await, 1);
     let large = next_token(&by_clock, &key, &fence).await;
     assert!(large > 1_700_000_000_000_000, "{large}");
-    // A manager without the setting goes on from there.
+    // A manager that turns it off goes on from there.
     assert_eq!(next_token(&small, &key, &fence).await, large + 1);
     // So does a server that has lost the counter.
     nodes[0].del(&fence);

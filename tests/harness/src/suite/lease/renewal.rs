@@ -1,6 +1,6 @@
 //! Extensions and renewals, and how a lost lease is noticed.
 
-use redlock_driver::{Error, LossReason, Manager, Renewal};
+use redlock_driver::{Config, Error, LossReason, Manager, Renewal};
 
 use crate::harness::{HANG_LIMIT, Stopwatch, own_servers, shared_primaries};
 use crate::suite::support::{
@@ -215,4 +215,20 @@ pub async fn stolen_key_is_noticed_at_the_next_renewal<R: Adapter>() {
     wait_until_idle(&manager).await;
     assert_eq!(nodes[0].get(&key).as_deref(), Some("another client"));
     nodes[0].del(&key);
+}
+
+pub async fn each_kind_of_lock_is_renewed_by_default<R: Adapter>() {
+    let nodes = shared_primaries(1);
+    let config = Config::builder().ttl(ms(6_000));
+    let manager = Manager::<R>::single(nodes[0].url(), config.build().unwrap()).unwrap();
+    let pair = || [key("{a}"), key("{a}")];
+
+    let plain = manager.lock(key("plain")).acquire_within(HANG_LIMIT).await;
+    let all = manager.lock_all(pair()).acquire_within(HANG_LIMIT).await;
+    let any = manager.lock_any(pair()).acquire_within(HANG_LIMIT).await;
+    sleep::<R>(ms(6_500)).await;
+
+    for lease in [plain, all, any].map(Result::unwrap) {
+        assert!(lease.is_valid() && nodes[0].get(lease.resource()).is_some());
+    }
 }

@@ -86,10 +86,12 @@ pub async fn a_node_that_is_killed<R: Adapter>() {
     wait_until_empty::<R>(&node).await;
 }
 
-pub async fn a_node_that_restarts_empty<R: Adapter>() {
+pub async fn a_node_that_restarts_empty_without_a_guard<R: Adapter>() {
     crate::needs!(Administration);
     let Some(node) = own_server() else { return };
-    let manager = single::<R>(node.url()).await;
+    // With the guard, the lease would be restored.
+    let unguarded = long_timeouts().restart_guard(Duration::ZERO);
+    let manager = Manager::<R>::single(node.url(), unguarded.build().unwrap()).unwrap();
     let lease = manager
         .lock("forgotten")
         .auto_renew(ms(50))

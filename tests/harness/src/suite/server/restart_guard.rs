@@ -17,7 +17,7 @@ fn config(ttl: Duration, guarded: bool) -> Config {
     let builder = if guarded {
         builder.restart_guard(ttl + ttl / 10)
     } else {
-        builder
+        builder.restart_guard(Duration::ZERO)
     };
     builder.build().unwrap()
 }

@@ -291,6 +291,7 @@ pub async fn lease_without_proof_is_lost_at_once<R: Adapter>() {
         assert_eq!(reason, LossReason::Refused);
         assert!(took < WITHOUT_WAITING, "{took:?}");
 
+        drop(lease);
         wait_until_idle(&holder).await;
         assert_eq!(server.keys(), [""; 0]);
     };

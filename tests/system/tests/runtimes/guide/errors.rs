@@ -22,7 +22,7 @@ mod converting {
     }
 }
 
-in_memory!("guide/1-first-lock": renewed = 3);
+in_memory!("guide/1-first-lock": renewed = 2);
 
 const RESOURCE: &str = "lock:hello";
 

@@ -23,6 +23,8 @@ use crate::request::{LeaseStage, Request, Role};
 pub(crate) struct SilenceTimer {
     /// From when the current connection counts as idle. It never gets earlier.
     idle_at: Instant,
+    /// Takes the place of `idle_at` while the connection carries only the probes of the restart guard.
+    idle_despite_probes_at: Option<Instant>,
     /// About zero while the server replies promptly, and at most [`MAX_LIMIT`].
     limit: Duration,
     /// When the limit is too old to say anything about a server that replies.
@@ -55,6 +57,7 @@ impl SilenceTimer {
     pub(crate) fn new(is_tls: bool) -> Self {
         Self {
             idle_at: Instant::EPOCH,
+            idle_despite_probes_at: None,
             limit: Duration::ZERO,
             expires_at: Instant::EPOCH,
             round_trip: MAX_ROUND_TRIP,
@@ -74,7 +77,7 @@ impl SilenceTimer {
         request: &Request,
         lease: LeaseStage,
     ) -> DialTime {
-        let is_idle = now >= self.idle_at && connection.len() == 0;
+        let is_idle = now >= self.idle_from() && connection.len() == 0;
         if !is_idle && !self.is_server_silent() {
             return DialTime::AfterTimeout;
         }
@@ -190,8 +193,29 @@ impl SilenceTimer {
         self.idle_at = self.idle_at.max(now.saturating_add(MAX_IDLE));
     }
 
+    /// Returns from when the current connection needs a test.
+    #[inline]
+    pub(crate) fn idle_from(&self) -> Instant {
+        self.idle_despite_probes_at.unwrap_or(self.idle_at)
+    }
+
+    /// Notes a probe of the restart guard, before which the connection was idle from this time on.
+    ///
+    /// A probe does not put that off. Otherwise a release would be written without a test, and fail
+    /// if the connection was dropped since the last probe.
+    pub(crate) const fn on_restart_probe(&mut self, idle_from: Instant) {
+        self.idle_despite_probes_at = Some(idle_from);
+    }
+
+    /// Notes that a request has been given to the current connection, or waits for its test.
+    #[inline]
+    pub(crate) const fn on_prepared(&mut self) {
+        self.idle_despite_probes_at = None;
+    }
+
     /// Takes the time of a dial that has succeeded.
     pub(crate) fn on_dialled(&mut self, now: Instant, took: Duration) {
+        self.idle_despite_probes_at = None;
         if let Some(handshake) = &mut self.handshake {
             *handshake = took;
             self.set(now, self.limit(now).max(took));

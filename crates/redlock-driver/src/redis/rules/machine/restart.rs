@@ -24,12 +24,16 @@ impl<S> NodeMachine<S> {
         }
     }
 
+    /// Returns a key that the user may access, for a query that needs one.
+    pub(crate) fn any_key(&mut self) -> Option<Arc<str>> {
+        let waiting = self.waiting.entries().front();
+        self.restarts.as_mut()?.any_key(waiting)
+    }
+
     /// Returns a key with which a query can find out whether a shard's cluster is down.
     pub(crate) fn shard_key(&mut self) -> Option<Arc<str>> {
-        let (NodeKind::Shard(_), Some(restarts)) = (&self.kind, &mut self.restarts) else {
-            return None;
-        };
-        restarts.any_key(self.waiting.entries().front())
+        let is_shard = matches!(self.kind, NodeKind::Shard(_));
+        self.any_key().filter(|_| is_shard)
     }
 
     /// Returns whether held leases must reach the server soon after a restart.
@@ -203,7 +207,9 @@ impl<S> NodeMachine<S> {
         if let Some(restarts) = &mut self.restarts
             && let Some(probe) = restarts.poll_probe(now)
         {
+            let idle_from = self.silence.idle_from();
             self.probe(now, &probe);
+            self.silence.on_restart_probe(idle_from);
         }
     }
 }
