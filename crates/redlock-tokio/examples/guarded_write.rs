@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::process::{self, ExitCode};
 use std::time::Duration;
 
-use redlock_tokio::{Config, FencingToken, Manager, MemoryServer, Tokio};
+use redlock_tokio::{Config, FencingToken, Manager, MemoryServer, Renewal, Tokio};
 use rusqlite::{Connection, params};
 
 /// Any error, in a form that can be sent between tasks.
@@ -25,14 +25,14 @@ type Failure = Box<dyn Error + Send + Sync>;
 async fn example() -> Result<(), Failure> {
     let config = Config::builder()
         .ttl(Duration::from_millis(500))
+        .auto_renew(Renewal::Off) // a paused process renews nothing
         .attempts(20)
         .build()?;
     let manager = match env::args().nth(1) {
         Some(url) => Manager::single(url, config)?,
         None => Manager::single(MemoryServer::new(Tokio::default()), config)?,
     };
-    // The counter for the tokens stays in Redis after the release. It must not be lost while the resource remembers its
-    // values, so use a Redis with persistence and without eviction.
+    // The counter for the tokens stays in Redis after the release.
     let lock = manager
         .lock("lock:example:{stock}")
         .fencing("lock:example:{stock}:fence");

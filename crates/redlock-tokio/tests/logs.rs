@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use redlock_tests::harness::{FakeServer, HANG_LIMIT};
-use redlock_tokio::{Config, Manager, MemoryServer, Tokio};
+use redlock_tokio::{Config, Manager, MemoryServer, Renewal, Tokio};
 use tokio::time::timeout;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -192,7 +192,7 @@ async fn use_leases() {
     let ttl = Duration::from_secs(1);
     let server = MemoryServer::new(Tokio::default());
     let manager = Manager::single(&server, Config::default()).unwrap();
-    let lock = manager.lock("a").ttl(ttl);
+    let lock = manager.lock("a").ttl(ttl).auto_renew(Renewal::Off);
 
     let lease = lock.acquire().await.unwrap();
     lease.extend(ttl).await.unwrap();

@@ -21,6 +21,7 @@ fn server() -> (MemoryServer, Manager) {
     let config = Config::builder()
         .ttl(HANG)
         .operation_timeout(HANG / 4)
+        .fencing_by_clock(false)
         .build()
         .unwrap();
     let manager = Manager::single(&server, config).unwrap();

@@ -1,5 +1,6 @@
 //! Queues on a cluster, with few rights, and with replicas.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
 use redis::cluster::ClusterClientBuilder;
@@ -172,11 +173,14 @@ async fn use_all_calls(servers: &[Server], url: &str, name: &str, further: &str)
     });
     futures_util::future::join_all(together).await;
     for server in servers {
-        let refused: Vec<redis::Value> = cmd("ACL")
+        let refused: Vec<BTreeMap<String, redis::Value>> = cmd("ACL")
             .arg("LOG")
             .query(&mut server.connection())
             .unwrap();
-        assert!(refused.is_empty(), "{refused:?}");
+
+        // The restart guard tries `INFO`, and works without it.
+        let info = redis::Value::BulkString(b"info".into());
+        assert!(refused.iter().all(|it| it["object"] == info), "{refused:?}");
     }
 }
 
@@ -263,6 +267,7 @@ async fn worker_pauses_between_claims_that_are_not_confirmed() {
     let config = Config::builder()
         .operation_timeout(HANG_LIMIT)
         .retry_delay(HANG_LIMIT)
+        .fencing_by_clock(false)
         .replicas(1);
     let worker = Claims::new(
         &Manager::single(server.url(), config.build().unwrap()).unwrap(),

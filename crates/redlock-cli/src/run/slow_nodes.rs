@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use redlock_core::Problem;
+use redlock_core::{ConnectStep, Problem};
 use redlock_tokio::{CauseKind, Config, Error, Lease, NotAcquired, Outcome};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -124,9 +124,13 @@ fn is_interrupted(outcome: &Outcome) -> bool {
         Outcome::Fault(fault) => {
             let cause = fault.cause();
             let is_broken = matches!(cause.kind(), CauseKind::Stale | CauseKind::Disconnected);
+            // The first command on a connection is the query of the restart guard.
+            let is_broken_at_query = cause.kind() == CauseKind::Unreachable
+                && cause.step() == Some(ConnectStep::Reply)
+                && matches!(cause.problem(), Problem::Other | Problem::Reset);
             // After late replies, an attempt may find no room beside those for other resources.
             let is_slow = cause.is_timeout() || cause.kind() == CauseKind::Overloaded;
-            is_slow || is_broken || cause.problem() == Problem::NoLeader
+            is_slow || is_broken || is_broken_at_query || cause.problem() == Problem::NoLeader
         }
         Outcome::Yes | Outcome::No | Outcome::NotAwaited => false,
     }

@@ -20,6 +20,7 @@ pub(super) async fn carries_a_lease<R: Connect>(bench: ConnectBench<R>) -> Outco
     let config = Config::builder()
         .ttl(LONG)
         .attempts(1)
+        .fencing_by_clock(false)
         .build()
         .during("settings")?;
     let manager =

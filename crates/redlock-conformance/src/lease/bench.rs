@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use redlock_core::{Config, ConfigBuilder};
+use redlock_core::{Config, ConfigBuilder, Renewal};
 use redlock_driver::{Lock, Manager, MemoryServer, Runtime};
 
 use super::super::outcome::{During as _, Outcome, should};
@@ -29,7 +29,9 @@ impl<R: Runtime> LeaseBench<R> {
         nodes: usize,
         change: impl FnOnce(ConfigBuilder) -> ConfigBuilder,
     ) -> Outcome<Self> {
-        let config = change(Config::builder().ttl(LONG))
+        // The checks count fencing tokens, and let leases expire.
+        let settings = Config::builder().ttl(LONG).fencing_by_clock(false);
+        let config = change(settings.auto_renew(Renewal::Off))
             .build()
             .during("settings")?;
         let nodes: Vec<_> = (0..nodes)

@@ -9,7 +9,8 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use redis::{PushInfo, PushKind, RedisResult, Value};
 use redlock_core::{
-    Command, CommandId, DelayedRelease, Instant, Intent, NodeId, Token, Ttl, script,
+    Command, CommandId, Config, ConfigBuilder, DelayedRelease, Instant, Intent, NodeId, Token, Ttl,
+    script,
 };
 
 use super::codec::PackedPipeline;
@@ -456,4 +457,9 @@ impl Connection for FakeConnection {
             Ok(replies)
         }
     }
+}
+
+/// Returns the default settings without the restart guard, to whose query a [`FakeServer`] does not reply.
+pub(crate) fn unguarded() -> ConfigBuilder {
+    Config::builder().restart_guard(Duration::ZERO)
 }

@@ -95,6 +95,7 @@ async fn lost_reply_is_an_unknown_outcome_without_retries() {
         let config = Config::builder()
             .operation_timeout(HANG_LIMIT)
             .attempts(1)
+            .fencing_by_clock(false)
             .build()
             .unwrap();
         let manager = Manager::single(

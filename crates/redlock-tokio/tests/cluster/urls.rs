@@ -60,6 +60,7 @@ async fn leases_work_while_their_slot_moves_and_waiters_are_woken() {
     ));
     let (old, new) = (&cluster.shards()[2], &cluster.shards()[0]);
     let fenced = manager.lock("{a}fenced").fencing("{a}fence");
+    let fenced = fenced.configure(|settings| settings.fencing_by_clock(false));
     fenced.acquire().await.unwrap().release().await.unwrap();
     let held = manager.lock("{a}").acquire().await.unwrap();
 

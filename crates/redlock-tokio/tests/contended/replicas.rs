@@ -57,7 +57,9 @@ async fn fail_over(replicas: u32) -> [bool; 2] {
     let client = |replicas| {
         let node =
             Node::sentinel([deployment.sentinel().url()], service).primary_like(primary.url());
-        Manager::single(node, config(replicas)).unwrap()
+        // With the defaults, the first holder would soon learn of its loss, and the tokens would differ.
+        let config = config(replicas).to_builder().fencing_by_clock(false);
+        Manager::single(node, config.restart_guard(Duration::ZERO).build().unwrap()).unwrap()
     };
     let confirmed = client(1).lock("confirmed").acquire().await.unwrap();
 

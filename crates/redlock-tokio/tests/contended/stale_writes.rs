@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use redlock_tests::harness::{Random, Server, may_own_servers};
-use redlock_tokio::{Config, Error, Lock, Manager};
+use redlock_tokio::{Config, Error, Lock, Manager, Renewal};
 
 use crate::progress::Progress;
 
@@ -126,6 +126,7 @@ fn serial_fencing_tokens_are_unique_and_in_order_while_leases_expire() {
 fn manager(urls: &[String]) -> Manager {
     let config = Config::builder()
         .ttl(TTL)
+        .auto_renew(Renewal::Off)
         .operation_timeout(TTL / 2)
         .retry_delay(TTL / 10)
         .build()

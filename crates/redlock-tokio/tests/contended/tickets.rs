@@ -19,6 +19,7 @@ fn server() -> Server {
 fn manager(addresses: &[&str]) -> Manager {
     let config = Config::builder()
         .ttl(4 * HANG_LIMIT)
+        .fencing_by_clock(false)
         .operation_timeout(HANG_LIMIT)
         .build()
         .unwrap();

@@ -30,7 +30,10 @@ fn real_time() -> std::time::Instant {
 async fn select_arm_returns_a_loss_as_an_error() {
     let [node] = nodes();
     let manager = Manager::single(&node, Config::default()).unwrap();
-    let lock = manager.lock("report").ttl(seconds(1));
+    let lock = manager
+        .lock("report")
+        .ttl(seconds(1))
+        .auto_renew(Renewal::Off);
     let lease = lock.acquire().await.unwrap();
 
     let result: Result<(), Error> = tokio::select! {
@@ -86,7 +89,12 @@ async fn ten_minutes_of_renewals_take_little_real_time() {
 async fn lease_without_renewal_expires() {
     let nodes = nodes::<3>();
     let manager = Manager::redlock(&nodes, Config::default()).unwrap();
-    let lease = manager.lock("r").acquire().await.unwrap();
+    let lease = manager
+        .lock("r")
+        .auto_renew(Renewal::Off)
+        .acquire()
+        .await
+        .unwrap();
     let start = Instant::now();
     // 30 s less 1 % and 2 ms.
     assert_eq!(lease.valid_for(), Duration::from_millis(29_698));
@@ -140,16 +148,9 @@ async fn lease_expires_when_the_quorum_is_gone() {
 async fn renewal_continues_when_a_minority_forgets() {
     let nodes = nodes::<5>();
     let manager = Manager::redlock(&nodes, Config::default()).unwrap();
-    let repairing = manager
-        .lock("repaired")
-        .configure(|settings| settings.auto_renew(Renewal::ThirdOfTtl).repair(true));
-    let repaired = repairing.acquire().await.unwrap();
-    let kept = manager
-        .lock("kept")
-        .auto_renew(Renewal::ThirdOfTtl)
-        .acquire()
-        .await
-        .unwrap();
+    let repaired = manager.lock("repaired").acquire().await.unwrap();
+    let unrepaired = manager.lock("kept").configure(|it| it.repair(false));
+    let kept = unrepaired.acquire().await.unwrap();
     sleep(seconds(1)).await;
     nodes[0].restart_empty();
     sleep(seconds(60)).await;
@@ -172,7 +173,10 @@ async fn renewal_continues_when_a_minority_forgets() {
 async fn restart_guard_prevents_a_second_holder() {
     for guarded in [false, true] {
         let nodes = nodes::<3>();
-        let mut config = Config::builder().ttl(seconds(10)).attempts(1);
+        let mut config = Config::builder()
+            .ttl(seconds(10))
+            .attempts(1)
+            .auto_renew(Renewal::Off);
         if guarded {
             config = config.restart_guard(seconds(11));
         }

@@ -117,7 +117,10 @@ async fn lease_that_the_program_ends_is_no_loss() {
 
 #[tokio::test(start_paused = true)]
 async fn each_loss_counts_once() {
-    let expired = losses(async |_lease, _, _| sleep(TTL).await);
+    let expired = losses(async |_lease, server, _| {
+        server.hang();
+        sleep(TTL).await;
+    });
     assert_eq!(expired.await, 1);
 
     let released_late = losses(async |lease, _, _| {

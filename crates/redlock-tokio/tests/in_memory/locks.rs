@@ -109,7 +109,10 @@ async fn whole_ends_with_its_earliest_part() {
     let manager = manager(&server);
     let parts = [
         manager.lock("long").fencing("fence"),
-        manager.lock("short").ttl(ms(5_000)),
+        manager
+            .lock("short")
+            .ttl(ms(5_000))
+            .auto_renew(Renewal::Off),
         manager.lock("renewed").auto_renew(Renewal::ThirdOfTtl),
     ];
     let leases = Locks::new(parts).acquire().await.unwrap();

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use redlock_tokio::{
-    Config, ConfigError, Error, Lease, Manager, MemoryServer, NotAcquiredReason, Tokio,
+    Config, ConfigError, Error, Lease, Manager, MemoryServer, NotAcquiredReason, Renewal, Tokio,
 };
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
@@ -130,7 +130,12 @@ async fn caller_without_a_time_limit_waits() {
 #[tokio::test(start_paused = true)]
 async fn lost_lease_delays_no_caller() {
     let (server, manager) = manager(Config::builder().ttl(ms(1_000)).build().unwrap()).unwrap();
-    let lease = manager.lock("r").acquire().await.unwrap();
+    let lease = manager
+        .lock("r")
+        .auto_renew(Renewal::Off)
+        .acquire()
+        .await
+        .unwrap();
     let start = Instant::now();
     let next = manager.lock("r").acquire_within(ms(10_000)).await.unwrap();
     assert!(

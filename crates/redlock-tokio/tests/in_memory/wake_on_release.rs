@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use redlock_tokio::{Config, ConfigBuilder, Manager, MemoryServer, Tokio};
+use redlock_tokio::{Config, ConfigBuilder, Manager, MemoryServer, Renewal, Tokio};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -42,7 +42,7 @@ async fn waiting_caller_is_woken_by_release_and_expiry() {
         let (holder, waiter) = (manager(nodes, patient()), manager(nodes, patient()));
         let lease = holder.lock("r").acquire().await.unwrap();
         let waits = tokio::spawn({
-            let lock = waiter.lock("r");
+            let lock = waiter.lock("r").auto_renew(Renewal::Off);
             async move { lock.acquire_within(ms(86_400_000)).await }
         });
         sleep(ms(10_000)).await;

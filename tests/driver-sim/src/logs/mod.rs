@@ -147,7 +147,10 @@ fn warnings_have_each_cause_of_an_expiry() {
 
 #[test]
 fn node_that_comes_back_without_the_key_is_another_cause() {
-    simulate(3, 1, 1, async |world, managers| {
+    let unrestored = Config::builder().restart_guard(duration(0)).repair(false);
+    let configure = |it: &mut Scenario| it.clients[0].config = unrestored.build().unwrap();
+
+    simulate_with(configure, 3, 1, 1, async |world, managers| {
         let lock = managers[0].lock("a").auto_renew(Renewal::ThirdOfTtl);
         let lease = lock.acquire().await.unwrap();
         pause(100).await;

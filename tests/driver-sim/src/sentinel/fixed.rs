@@ -264,6 +264,7 @@ async fn expect_two_holders(world: &World, first: &Manager<Simulated>, informed:
         manager
             .lock("a")
             .fencing(Arc::from("counter"))
+            .configure(|settings| settings.fencing_by_clock(false))
             .try_acquire()
             .await
             .unwrap()

@@ -57,6 +57,10 @@ impl State {
             ["AUTH", ..] => encode(&Reply::Ok),
             ["HELLO", "3", ..] => "%1\r\n+proto\r\n:3\r\n".to_owned(),
             ["INFO", "server"] => {
+                // A call whose last attempt has waited for this query begins again.
+                let waits_until = self.now + self.scenario.timeout;
+                self.delayed_until = self.delayed_until.max(waits_until);
+
                 // Redis subtracts two readings of a clock of whole seconds.
                 let uptime = server
                     .started_at

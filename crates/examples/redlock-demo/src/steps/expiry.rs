@@ -1,6 +1,6 @@
 //! A lease expires on the holder's clock before another client can acquire it.
 
-use redlock_tokio::{Error, LossReason};
+use redlock_tokio::{Error, LossReason, Renewal};
 use tokio::time::Instant;
 
 use crate::demo::Demo;
@@ -16,7 +16,7 @@ pub(crate) async fn show(demo: &Demo) -> Result<(), Failure> {
             "speeds (here 5 %). A rival tries to acquire the resource every few milliseconds.",
         ],
     );
-    let lock = demo.lock("expiry").ttl(ms(600));
+    let lock = demo.lock("expiry").ttl(ms(600)).auto_renew(Renewal::Off);
     let holder = lock.acquire().await?;
     let end = Instant::now() + holder.valid_for();
     step.event(

@@ -1,6 +1,6 @@
 //! A resource that checks fencing tokens rejects a write by an earlier holder.
 
-use redlock_tokio::FencingToken;
+use redlock_tokio::{FencingToken, Renewal};
 use tokio::time::sleep;
 
 use crate::demo::Demo;
@@ -25,6 +25,7 @@ pub(crate) async fn show(demo: &Demo) -> Result<(), Failure> {
     let lock = demo
         .lock("guarded")
         .ttl(ms(300))
+        .auto_renew(Renewal::Off) // a paused process renews nothing
         .fencing(demo.key("guarded-fence"));
     let mut resource = Resource::default();
 

@@ -8,7 +8,20 @@ use redlock_tests::harness::{HANG_LIMIT, Server, own_servers};
 use redlock_tokio::{Config, Error, Manager, MemoryServer, Tokio};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::support::{Claim, Fixture, claim, ms, numbers, queue};
+use crate::support::{Claim, Fixture, Queue, claim, ms, numbers, queue};
+
+/// Returns a queue on a server whose statistics have only the commands of the test.
+fn counted_queue(server: &Server) -> Queue {
+    let config = Config::builder().ttl(HANG_LIMIT).restart_guard(ms(0));
+    let config = config.operation_timeout(HANG_LIMIT).build().unwrap();
+    let mut connection = server.connection();
+    cmd("CONFIG")
+        .arg("RESETSTAT")
+        .exec(&mut connection)
+        .unwrap();
+
+    Claims::new(&Manager::single(server.url(), config).unwrap(), "jobs").unwrap()
+}
 
 fn scripts(server: &Server) -> u64 {
     server.command_calls("eval") + server.command_calls("evalsha")
@@ -19,10 +32,7 @@ async fn adds_claims_and_completions_share_scripts() {
     let Some(servers) = own_servers(1) else {
         return;
     };
-    let (server, queue) = (
-        &servers[0],
-        queue(&servers[0].url(), "jobs", |settings| settings),
-    );
+    let (server, queue) = (&servers[0], counted_queue(&servers[0]));
     let ids = Vec::from_iter((0..30).map(|id| (id % 28).to_string()));
     let added = join_all(ids.iter().map(|id| queue.add(id, id))).await;
     assert_eq!(
@@ -113,10 +123,7 @@ async fn burst_has_the_text_of_its_script_once() {
     let Some(servers) = own_servers(1) else {
         return;
     };
-    let (server, queue) = (
-        &servers[0],
-        queue(&servers[0].url(), "jobs", |settings| settings),
-    );
+    let (server, queue) = (&servers[0], counted_queue(&servers[0]));
     let ids = Vec::from_iter((0..30).map(|id| id.to_string()));
     for texts in [1, 2] {
         // The burst has two scripts. If their `NOSCRIPT` errors were read one by one, each would
@@ -180,7 +187,7 @@ async fn claims_of_large_items_share_no_script_once_the_size_is_known() {
         return;
     };
     let server = &servers[0];
-    let queue = queue(&server.url(), "jobs", |settings| settings);
+    let queue = counted_queue(server);
     let items = Vec::from_iter((0..40).map(|id| (id.to_string(), vec![b'x'; 60_000])));
 
     // Half of these claims find no item, which must not count as a small one.

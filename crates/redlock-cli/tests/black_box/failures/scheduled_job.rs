@@ -212,7 +212,9 @@ fn restart_before_reply(server: &Server, files: &Files, stall: Duration) {
 /// Starts a machine whose key is set, while the relay holds the reply back.
 fn start_and_withhold_grant(relay: &Relay, server: &Server, files: &Files) -> Running {
     relay.delay_replies(HANG_LIMIT);
-    let machine = start(&relay.url(), files, &["--at-least=10m"]);
+    // With the guard, the acquire would wait for the reply to its query.
+    let options = ["--at-least=10m", "--restart-guard=0"];
+    let machine = start(&relay.url(), files, &options);
     wait_until("the key is set", HANG_LIMIT, || {
         server.command_calls("set") > 0
     });

@@ -155,6 +155,7 @@ fn use_all_subcommands(redlock: impl Fn(&[&str]) -> Command) {
         "a",
         "--fence",
         "{a}:fence",
+        "--fence-by-clock=false",
         "--",
         "printenv",
         "REDLOCK_FENCING_TOKEN",

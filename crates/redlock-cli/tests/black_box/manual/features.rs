@@ -82,7 +82,11 @@ fn probe(server: &Server, feature: &str, cell: &str) {
         }
         "fencing" | "shared_fencing" => {
             server.set("counter", "41");
-            run(&[cell, "counter"], "echo token $REDLOCK_FENCING_TOKEN").assert(0, "token 42");
+            run(
+                &[cell, "counter", "--fence-by-clock=false"],
+                "echo token $REDLOCK_FENCING_TOKEN",
+            )
+            .assert(0, "token 42");
         }
         "fencing_by_clock" => {
             let token = run(&["--fence", "clock", cell], "echo $REDLOCK_FENCING_TOKEN").succeeded();

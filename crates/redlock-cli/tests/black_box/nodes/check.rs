@@ -244,6 +244,7 @@ fn colours_appear_only_on_a_terminal_and_without_no_color() {
     let Some(nodes) = own_servers(1) else { return };
     let mut command = redlock();
     command.arg("check").args(node_options(&urls(&nodes)));
+    command.args(["--restart-guard", "0"]);
     let mut session = crate::support::Pty::start(&command);
     session.expect("\u{1b}[1;33mwarning\u{1b}[0m: node");
     assert_eq!(session.finish(), 1);

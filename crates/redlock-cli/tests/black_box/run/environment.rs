@@ -48,7 +48,7 @@ fn the_environment_has_resource_token_and_fencing_token() {
         let mut running = Running::start(&mut run_script(
             &urls,
             &resource,
-            &["--fence", &fence],
+            &["--fence", &fence, "--fence-by-clock=false"],
             &script,
         ));
         let printed = files.await_line("environment");

@@ -61,7 +61,10 @@ fn servers_without_compare_commands_need_two_scripts_and_keep_no_key() {
                 .unwrap();
             assert!(status.success(), "{refuses:?}: {status}");
             assert_eq!(server.keys(), [""; 0], "{refuses:?}");
-            assert_eq!(server.calls(), ["EVAL", "EVAL"], "{refuses:?}");
+            // The query of the restart guard comes before these.
+            let calls = server.calls();
+            let scripts = calls.iter().filter(|name| *name == "EVAL").count();
+            assert_eq!(scripts, 2, "{refuses:?}: {calls:?}");
         }
     }
 }

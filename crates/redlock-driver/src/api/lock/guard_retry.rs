@@ -22,6 +22,7 @@ pub(crate) async fn across_restart_guard<R: Runtime, T, E, F: Future<Output = Re
     acquire: impl Fn(AcquireMode) -> F,
 ) -> Result<T, E> {
     let mut first_refusal_at = None;
+    let mut asked_until = None;
     loop {
         // Other calls are spared this reading of the clock.
         let begun = match (mode, locks.first()) {
@@ -40,12 +41,14 @@ pub(crate) async fn across_restart_guard<R: Runtime, T, E, F: Future<Output = Re
 
         let now = first.runtime().now();
         if let (AcquireMode::Within(patience), Some(begun)) = (&mut mode, begun) {
+            asked_until.get_or_insert(begun.saturating_add(*patience));
             *patience = patience.saturating_sub(now.saturating_since(begun));
         }
 
         let is_repetition = first_refusal_at.is_some();
         let waited = now.saturating_since(*first_refusal_at.get_or_insert(now));
-        if waited >= MAX_WAIT {
+        let has_time_left = asked_until.is_some_and(|until| now < until);
+        if waited >= MAX_WAIT && !has_time_left {
             *error = Error::NotAcquired(NotAcquired::clone(failure));
             return Err(failed);
         }
@@ -98,7 +101,7 @@ fn wait_for_guard<R: Runtime>(
     ended
 }
 
-/// Ends a call at a server that restarts again and again.
+/// Ends a call at a server that restarts again and again, unless the caller has asked for more time.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 
 const PAUSE: Duration = Duration::from_millis(10);

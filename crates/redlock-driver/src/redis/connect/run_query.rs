@@ -110,7 +110,8 @@ async fn cluster_outage(
     key: &str,
 ) -> Result<Option<Cause>, Cause> {
     let mut commands = PackedPipeline::with_capacity(1);
-    mark.pack_read_for(key, &mut commands);
+    let digest = mark.digest.as_bytes();
+    commands.push([b"EVALSHA", digest, b"1", key.as_bytes()], 0);
 
     let Some(Reply::Error(error)) = call(connection, commands).await?.pop() else {
         return Ok(None);
@@ -128,7 +129,7 @@ pub(crate) async fn expect_reply(
 ) -> Result<(), Cause> {
     let mut commands = PackedPipeline::with_capacity(1);
     match key {
-        Some(key) => Mark::new(script::MARK).pack_read_for(key, &mut commands),
+        Some(key) => commands.push([&b"EVAL"[..], b"return 0", b"1", key.as_bytes()], 0),
         None => commands.push([&b"PING"[..]], 0),
     }
     call(connection, commands).await.map(drop)
@@ -166,14 +167,6 @@ impl Mark {
     /// Appends the command that reads the mark. It needs no permission besides `EVALSHA`.
     pub(crate) fn pack_read(&self, out: &mut PackedPipeline) {
         out.push([b"EVALSHA", self.digest.as_bytes(), b"0"], 0);
-    }
-
-    /// Appends the same command with a key, by which a cluster or a proxy routes it.
-    fn pack_read_for(&self, key: &str, out: &mut PackedPipeline) {
-        out.push(
-            [b"EVALSHA", self.digest.as_bytes(), b"1", key.as_bytes()],
-            0,
-        );
     }
 
     /// Returns whether the reply to a read shows that the server has the mark.

@@ -34,7 +34,7 @@ pub(crate) struct RestartState<S> {
 
     watches: BTreeMap<RequestId, Entry<S>>,
     waiting_calls: BTreeMap<RequestId, Entry<S>>,
-    /// When the server has last replied, or was sent a probe.
+    /// The pause before the next probe begins here: as a rule, at the last reply or the last probe.
     contact_at: Instant,
 }
 
@@ -168,8 +168,14 @@ impl<S> RestartState<S> {
 
     /// Notes a reply on the current connection, to a command that was sent at `sent_at`.
     #[inline]
-    pub(super) const fn on_reply(&mut self, now: Instant, sent_at: Instant) {
-        self.contact_at = now;
+    pub(super) fn on_reply(&mut self, now: Instant, sent_at: Instant) {
+        // The probes of many clients must not keep a server late, so their pause grows with its delay.
+        let delay = now.saturating_since(sent_at);
+        self.contact_at = if delay > PROBE_INTERVAL {
+            now.saturating_add(delay.min(MAX_EXTRA_PAUSE))
+        } else {
+            now
+        };
 
         // Before its run is known, the server may be another one than the guard knows.
         if matches!(self.server, ServerState::Known(_)) {
@@ -360,10 +366,10 @@ impl<S> RestartState<S> {
 
         let (_, watch) = self.watches.last_key_value()?;
         let timeout = watch.request.details.as_ref()?.options.reply_timeout;
-        Some(Request {
-            deadline: now.saturating_add(timeout.max(PROBE_INTERVAL)),
-            ..watch.request.to_probe()
-        })
+        let deadline = now.saturating_add(timeout.max(PROBE_INTERVAL));
+
+        // A read costs the server least, and each user that may run the scripts may read.
+        Some(Request::read(Arc::clone(&watch.request.key), deadline))
     }
 }
 
@@ -373,3 +379,6 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(200);
 /// For how long the server of a held lease may be quiet. The guard leaves time for that, a dial and
 /// two round trips.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The most that a late server adds to the pause between two probes.
+const MAX_EXTRA_PAUSE: Duration = Duration::from_secs(5);

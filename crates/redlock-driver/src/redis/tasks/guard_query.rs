@@ -35,7 +35,9 @@ where
 
     // Some proxies close the connection at a command without a key. A server that has failed, or a
     // load balancer without a back end, would not reply to a command with a key either.
-    let connection = open().await?;
+    let Ok(connection) = open().await else {
+        return Err(cause);
+    };
     let key = shared.lock().machine.any_key();
     if expect_reply(&connection, key.as_deref()).await.is_err() {
         return Err(cause);

@@ -112,10 +112,10 @@ impl Load {
         result
     }
 
-    /// Runs a step during which calls may fail.
+    /// Runs a step during which calls may fail. A server may have started in it.
     pub(crate) fn outage<T>(&self, name: &str, step: impl FnOnce() -> T) -> T {
         self.shared.judge.record().now.outage_edges += 1;
-        let result = self.step(name, step);
+        let result = self.step_within(LIMIT_AT_NEW_SERVER, name, step);
         self.shared.judge.record().now.outage_edges += 1;
         result
     }
@@ -368,5 +368,8 @@ fn queue_name() -> String {
 
 /// How soon after a step the manual promises new leases.
 pub(crate) const PROGRESS_LIMIT: Duration = Duration::from_secs(1);
+
+/// The same at a primary that has just started, and so has its restart guard.
+pub(crate) const LIMIT_AT_NEW_SERVER: Duration = Duration::from_secs(3);
 
 const TICK: Duration = Duration::from_millis(50);

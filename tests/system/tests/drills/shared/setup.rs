@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redis::Value;
 use redlock_blocking::topology::FindingKind;
-use redlock_blocking::{Error, Lock, Manager};
+use redlock_blocking::{Error, Lock, Manager, Renewal};
 use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers, wait_until};
 use redlock_tests::manual::{block, code_blocks, locker, section, steps};
 
@@ -38,6 +38,7 @@ fn restart_guard_delays_only_leases() {
     let neighbour = Neighbour::start("default", &[&server]);
     let config = form::patient()
         .ttl(Duration::from_secs(4))
+        .auto_renew(Renewal::Off)
         .operation_timeout(Duration::from_secs(2))
         .restart_guard(Duration::from_secs(5));
     let acquire = || {
@@ -230,8 +231,10 @@ fn excludes_across(url: &str, restart: impl FnOnce()) -> bool {
     true
 }
 
+/// Returns a manager that restores no key, so that the tests see what the server has kept.
 fn manager(url: &str) -> Manager {
-    Manager::single(url, form::patient().build().unwrap()).unwrap()
+    let config = form::patient().restart_guard(Duration::ZERO);
+    Manager::single(url, config.build().unwrap()).unwrap()
 }
 
 /// Returns whether `verify` says that a restart drops transactions.

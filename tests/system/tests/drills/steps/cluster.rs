@@ -8,7 +8,7 @@ use redlock_tests::harness::{Cluster, HANG_LIMIT, Relay, Server, Stopwatch, wait
 use super::one_redis::{client, restart};
 use crate::access::{Access, reload_certificates, run};
 use crate::form::{self, is_long};
-use crate::load::{Load, TAGS, keys_of};
+use crate::load::{LIMIT_AT_NEW_SERVER, Load, TAGS, keys_of};
 
 pub(crate) fn replace_a_client() {
     let (cluster, mut load) = start(&Access::plain());
@@ -130,7 +130,8 @@ pub(crate) fn fail_over(load: &Load, cluster: &Cluster, shard: usize) {
             watch.elapsed()
         );
     } else {
-        load.step("the replica is promoted", step);
+        // The replica may have just been restarted.
+        load.step_within(LIMIT_AT_NEW_SERVER, "the replica is promoted", step);
     }
     wait_for_replica(cluster, old);
 }

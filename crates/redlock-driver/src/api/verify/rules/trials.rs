@@ -219,8 +219,9 @@ mod tests {
         }
         // Without renewal, a lease works even if it cannot be extended.
         let tried = [refused(Operation::Extend, no_right)];
+        let unrenewed = Config::builder().auto_renew(Renewal::Off).build().unwrap();
         assert_eq!(
-            found(&[node("a")], &tried, &Config::default()),
+            found(&[node("a")], &tried, &unrenewed),
             [(Severity::Warning, "no-lease")]
         );
     }

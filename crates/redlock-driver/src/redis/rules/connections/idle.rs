@@ -12,7 +12,7 @@ use redlock_core::{Cause, Instant};
 
 use crate::redis::connect::CONNECT_TIMEOUT;
 use crate::redis::rules::pipeline::{Entry, Pipeline};
-use crate::request::{Request, RequestKind, Role};
+use crate::request::{Request, Role};
 
 /// The test of an idle connection. It sends one probe at most. It fails only if the dial has failed
 /// and the connection has had [`CONNECT_TIMEOUT`] to reply.
@@ -44,7 +44,7 @@ impl IdleTest {
             Role::Acquire => request.is_plain_acquire(),
             Role::Release => is_urgent,
             Role::Extend => false,
-            Role::Other => request.is_read() || request.kind == RequestKind::Probe,
+            Role::Other => request.is_read(),
         };
 
         if !may_go_untested && !self.has_probe {

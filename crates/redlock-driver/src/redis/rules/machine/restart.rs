@@ -128,7 +128,10 @@ impl<S> NodeMachine<S> {
             let is_last_attempt = request.further_timeouts == 0 && !request.is_repair;
             request.needs_open_server() && is_last_attempt && request.deadline < reply_at
         };
-        self.fail_waiting(now, &Problem::Starting.cause(), is_delayed);
+        // The problem makes the call begin again. The rest is for a call that other nodes decide.
+        let cause = Problem::Starting.cause();
+        let cause = cause.restated(CauseKind::Timeout, "still connecting");
+        self.fail_waiting(now, &cause, is_delayed);
     }
 }
 

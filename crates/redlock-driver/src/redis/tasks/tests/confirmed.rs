@@ -1,6 +1,6 @@
 //! Writes that replicas must confirm.
 
-use redlock_core::Config;
+use crate::redis::testing::unguarded;
 
 use super::*;
 use crate::api::manager::Manager;
@@ -148,7 +148,7 @@ async fn nothing_is_sent_through_a_proxy_with_connections_of_its_own() {
 async fn unconfirmed_extension_does_not_limit_a_later_one() {
     let (server, config) = (
         FakeServer::new([]),
-        Config::builder().replicas(1).build().unwrap(),
+        unguarded().replicas(1).build().unwrap(),
     );
     let manager = Manager::single_on(server.clone(), FakeServer::client(), config).unwrap();
     let valid_for = tokio::spawn(async move {

@@ -1,6 +1,7 @@
 //! Commands wait for a connection, and failed attempts back off.
 
 use super::*;
+use crate::redis::testing::unguarded;
 
 #[test]
 fn node_connects_at_the_first_command() {
@@ -197,7 +198,7 @@ async fn connecting_may_take_the_operation_timeout_but_does_not_wait_for_a_dial_
         ([FakeDial::Hang, FakeDial::Accept], 1_000),
     ] {
         let server = FakeServer::new(dials);
-        let config = redlock_core::Config::builder()
+        let config = unguarded()
             .operation_timeout(Duration::from_secs(2))
             .build()
             .unwrap();

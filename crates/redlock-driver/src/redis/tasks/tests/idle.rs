@@ -1,6 +1,6 @@
 //! A connection that was idle may be dead.
 
-use redlock_core::Config;
+use crate::redis::testing::unguarded;
 
 use super::*;
 use crate::api::manager::Manager;
@@ -158,8 +158,12 @@ async fn connection_in_use_is_replaced_within_30_seconds() {
 async fn dropped_lease_does_not_wait_for_the_test() {
     let server = FakeServer::new([]);
     server.test_idle();
-    let manager =
-        Manager::single_on(server.clone(), FakeServer::client(), Config::default()).unwrap();
+    let manager = Manager::single_on(
+        server.clone(),
+        FakeServer::client(),
+        unguarded().build().unwrap(),
+    )
+    .unwrap();
     let lock = manager.lock("k");
     let lease = tokio::spawn(async move { lock.acquire().await });
     settle().await;
@@ -252,8 +256,12 @@ async fn release_on_a_forgotten_connection_learns_that_the_key_is_gone() {
 async fn try_acquire_goes_on_with_a_new_connection_and_a_new_token() {
     for is_reset in [false, true] {
         let server = FakeServer::new([]);
-        let manager =
-            Manager::single_on(server.clone(), FakeServer::client(), Config::default()).unwrap();
+        let manager = Manager::single_on(
+            server.clone(),
+            FakeServer::client(),
+            unguarded().build().unwrap(),
+        )
+        .unwrap();
         let try_acquire = |resource| {
             let lock = manager.lock(resource);
             tokio::spawn(async move { lock.try_acquire().await })
