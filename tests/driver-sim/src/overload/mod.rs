@@ -124,6 +124,9 @@ fn refusal_is_quick_and_costs_no_command() {
 #[test]
 fn patient_calls_that_begin_together_all_succeed() {
     throttled((1, 1, 1), Call::Within(60_000), async |_, service| {
+        // Lets the calls of the warm-up end, so that they are not counted.
+        service.offer(0, 1).await;
+
         service.begin(10 * CAPACITY);
         assert_eq!(service.offer(0, 15).await.served, 10 * CAPACITY);
     });

@@ -2,7 +2,9 @@
 
 use futures_util::future::{join, join_all};
 
-use super::setup::{HOUR, assert_taken, attempts, hold, hold_renewed, names, simulate, timed};
+use super::setup::{
+    HOUR, assert_taken, attempts, hold, hold_renewed, names, simulate, simulate_unguarded, timed,
+};
 use crate::choices::duration;
 use crate::world::handle::pause;
 
@@ -46,7 +48,7 @@ fn only_free_resource_is_found_however_short_the_wait() {
 fn hundred_callers_cost_about_what_one_does() {
     for wakes in [true, false] {
         let [one, hundred] = [1, 100].map(|callers| {
-            simulate(1, 2, 1, async |world, managers| {
+            simulate_unguarded(1, 2, 1, async |world, managers| {
                 let (_held, renewed) = (
                     hold(&managers[1], &names(100)).await,
                     hold_renewed(&managers[0]).await,

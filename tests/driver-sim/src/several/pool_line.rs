@@ -5,7 +5,9 @@ use std::cell::Cell;
 use futures_util::future::{join, join_all};
 use redlock_driver::Manager;
 
-use super::setup::{HOUR, attempts, hold, names, simulate, simulate_with, timed};
+use super::setup::{
+    HOUR, attempts, hold, names, simulate, simulate_unguarded, simulate_with, timed,
+};
 use crate::choices::{Millis, duration};
 use crate::scenario::{NodeFault, Scenario};
 use crate::world::handle::{World, pause};
@@ -244,7 +246,7 @@ fn only_pools_of_9_to_1024_resources_share_a_line() {
 
 #[test]
 fn manager_scans_again_once_the_pool_is_free() {
-    simulate(1, 2, 1, async |world, managers| {
+    simulate_unguarded(1, 2, 1, async |world, managers| {
         let held = hold(&managers[1], &names(10)).await;
         let any = managers[0].lock_any(names(10));
         let (lease, ()) = join(any.acquire_within(HOUR), async {

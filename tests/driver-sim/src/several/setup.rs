@@ -24,7 +24,25 @@ pub(crate) fn simulate<T>(
     simulate_with(|_| (), nodes, clients, distance, scenario)
 }
 
-/// The same, after a change to the scenario.
+/// The same without the restart guard, for figures that depend on the millisecond in which a first command arrives.
+pub(crate) fn simulate_unguarded<T>(
+    nodes: usize,
+    clients: usize,
+    distance: Millis,
+    scenario: impl AsyncFnOnce(&World, &[Manager<Simulated>]) -> T,
+) -> T {
+    simulate_with(without_guard, nodes, clients, distance, scenario)
+}
+
+/// Turns the restart guard of all clients off.
+pub(crate) fn without_guard(scenario: &mut Scenario) {
+    for client in &mut scenario.clients {
+        let config = client.config.to_builder().restart_guard(Duration::ZERO);
+        client.config = config.build().unwrap();
+    }
+}
+
+/// Does what [`simulate`] does, after a change to the scenario.
 pub(crate) fn simulate_with<T>(
     change: impl FnOnce(&mut Scenario),
     nodes: usize,

@@ -93,7 +93,8 @@ impl Stage<'_> {
         )
         .await;
         self.disturb(NodeFault::Restart, 2_000);
-        self.expect_lease_after(2_000).await;
+        // The restart guard follows the outage.
+        self.expect_lease_after(2_000 + 2_000).await;
         // The connection is replaced twice because of its age.
         pause(80_000).await;
         // The last answer is old by now, so a new lease waits for the next one.

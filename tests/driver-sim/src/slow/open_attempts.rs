@@ -1,11 +1,13 @@
 //! An attempt that only lacks replies waits for them, unless its connection is dead.
 
 use futures_util::future::{join, join_all};
-use redlock_driver::{Lock, Manager};
+use redlock_driver::{Lock, Manager, Renewal};
 
 use crate::choices::{Millis, duration};
 use crate::scenario::{COUNTER, ConnectionKind, Scenario};
-use crate::several::setup::{assert_taken, attempts, hold, names, simulate, simulate_with, timed};
+use crate::several::setup::{
+    assert_taken, attempts, hold, names, simulate, simulate_with, timed, without_guard,
+};
 use crate::world::handle::{World, pause};
 use crate::world::runtime::Simulated;
 
@@ -30,7 +32,10 @@ fn late_reply_wins_the_first_attempt_of_each_kind_of_lock() {
 fn lease_without_renewal_lasts_for_its_ttl_from_a_late_reply() {
     for nodes in [1, 3] {
         simulate(nodes, 1, 1, async |world, managers| {
-            let lock = managers[0].lock("a").ttl(duration(10_000));
+            let lock = managers[0]
+                .lock("a")
+                .ttl(duration(10_000))
+                .auto_renew(Renewal::Off);
             cycle(&lock).await;
             (0..nodes).for_each(|node| world.state().freeze(node, 1_500));
             let lease = lock.acquire().await.unwrap();
@@ -177,7 +182,8 @@ fn idle_connection_is_tested_within_seconds_of_a_late_reply() {
 /// These are the calls of `redlock run`. A fleet of them keeps a server behind if each dials again.
 #[test]
 fn attempt_with_a_longer_timeout_keeps_its_connection_through_a_stall() {
-    simulate(1, 1, 1, async |world, managers| {
+    // With the guard, a dial ends only with the first reply, and makes further attempts until then.
+    simulate_with(without_guard, 1, 1, 1, async |world, managers| {
         let lock = managers[0].lock("a");
         cycle(&lock).await;
         world.state().freeze(0, 5_000);
@@ -197,6 +203,8 @@ fn attempt_with_a_longer_timeout_keeps_its_connection_through_a_stall() {
 fn read_after_an_idle_time_takes_one_round_trip() {
     for latency in [200, 330, 380] {
         simulate(1, 1, 1, async |world, managers| {
+            managers[0].holder("a").await.unwrap();
+            pause(3_000).await;
             set_latency(world, latency);
             for _ in 0..6 {
                 let (took, holder) = timed(world, managers[0].holder("a")).await;

@@ -142,6 +142,9 @@ impl State {
                 if script == Script::Mark {
                     return bulk("redlock: open");
                 }
+                if script == Script::Nothing {
+                    return encode(&Reply::Int(0));
+                }
                 if script == Script::Line {
                     return self.run_line_script(node, keys[0], arguments);
                 }

@@ -8,7 +8,7 @@ use redlock_tests::harness::{HANG_LIMIT, Server, own_servers};
 use redlock_tokio::{Config, Error, Manager, MemoryServer, Tokio};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::support::{Claim, Fixture, Queue, claim, ms, numbers, queue};
+use crate::support::{Claim, Fixture, Queue, claim, ms, numbers};
 
 /// Returns a queue on a server whose statistics have only the commands of the test.
 fn counted_queue(server: &Server) -> Queue {

@@ -34,7 +34,7 @@ pub(crate) struct RestartState<S> {
 
     watches: BTreeMap<RequestId, Entry<S>>,
     waiting_calls: BTreeMap<RequestId, Entry<S>>,
-    /// The pause before the next probe begins here: as a rule, at the last reply or the last probe.
+    /// When the server has last replied, or was sent a probe.
     contact_at: Instant,
 }
 
@@ -168,14 +168,8 @@ impl<S> RestartState<S> {
 
     /// Notes a reply on the current connection, to a command that was sent at `sent_at`.
     #[inline]
-    pub(super) fn on_reply(&mut self, now: Instant, sent_at: Instant) {
-        // The probes of many clients must not keep a server late, so their pause grows with its delay.
-        let delay = now.saturating_since(sent_at);
-        self.contact_at = if delay > PROBE_INTERVAL {
-            now.saturating_add(delay.min(MAX_EXTRA_PAUSE))
-        } else {
-            now
-        };
+    pub(super) const fn on_reply(&mut self, now: Instant, sent_at: Instant) {
+        self.contact_at = now;
 
         // Before its run is known, the server may be another one than the guard knows.
         if matches!(self.server, ServerState::Known(_)) {
@@ -379,6 +373,3 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(200);
 /// For how long the server of a held lease may be quiet. The guard leaves time for that, a dial and
 /// two round trips.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-
-/// The most that a late server adds to the pause between two probes.
-const MAX_EXTRA_PAUSE: Duration = Duration::from_secs(5);

@@ -50,7 +50,7 @@ struct PathState {
 pub(crate) struct Steps(Vec<(ConnectStep, Duration)>);
 
 impl Progress {
-    /// Makes the record of a dial. If that `is_urgent`, its attempts do not back off from a silent
+    /// Makes the record of a dial. If that `is_urgent`, its attempts back off less from a silent
     /// server: held leases must reach one that has restarted within its guard.
     pub(crate) fn new(is_urgent: bool) -> Self {
         Self {

@@ -197,9 +197,12 @@ pub(crate) async fn within<T, F: Future<Output = Result<T, Cause>>>(
 
         // If the server accepts connections and does not reply, further ones add to its backlog.
         let mut pause = CONNECT_TIMEOUT;
-        if progress.has_connected() && !progress.is_urgent() {
+        if progress.has_connected() {
             let random = random_seed(runtime).unwrap_or_default();
             pause = pause.max(backoff::after_silence(number, random));
+        }
+        if progress.is_urgent() {
+            pause = pause.min(MAX_URGENT_PAUSE);
         }
 
         let next_start = runtime.now().saturating_add(pause).min(deadline);
@@ -276,6 +279,10 @@ pub(crate) fn no_connection() -> Cause {
 /// After this time a step of connecting is late. Callers stop waiting for the dial then, unless
 /// their operation timeout is longer, but the dial goes on.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The longest pause between the attempts of an urgent dial. It leaves a restore time within the
+/// restart guard. With a shorter one, a fleet of holders keeps a small server late after a stall.
+const MAX_URGENT_PAUSE: Duration = Duration::from_millis(1_400);
 
 /// After this time an attempt to connect counts as dead, whichever step it has reached.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(30);

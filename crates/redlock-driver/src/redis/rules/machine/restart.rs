@@ -126,7 +126,11 @@ impl<S> NodeMachine<S> {
         let reply_at = now.saturating_add(took);
         let is_delayed = |request: &Request| {
             let is_last_attempt = request.further_timeouts == 0 && !request.is_repair;
-            request.needs_open_server() && is_last_attempt && request.deadline < reply_at
+            // A slow query has used up the time in which a call would wait for a late reply.
+            let is_after_slow_query = took > SLOW_QUERY && !request.is_repair;
+
+            let lacks_time = request.deadline < reply_at;
+            request.needs_open_server() && lacks_time && (is_last_attempt || is_after_slow_query)
         };
         // The problem makes the call begin again. The rest is for a call that other nodes decide.
         let cause = Problem::Starting.cause();
@@ -216,3 +220,6 @@ impl<S> NodeMachine<S> {
         }
     }
 }
+
+/// The default operation timeout.
+const SLOW_QUERY: Duration = Duration::from_millis(500);
