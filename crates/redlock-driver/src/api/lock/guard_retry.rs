@@ -41,7 +41,7 @@ pub(crate) async fn across_restart_guard<R: Runtime, T, E, F: Future<Output = Re
 
         let now = first.runtime().now();
         if let (AcquireMode::Within(patience), Some(begun)) = (&mut mode, begun) {
-            asked_until.get_or_insert(begun.saturating_add(*patience));
+            asked_until.get_or_insert_with(|| begun.saturating_add(*patience));
             *patience = patience.saturating_sub(now.saturating_since(begun));
         }
 

@@ -18,7 +18,7 @@ async fn late_write_is_rejected_in_each_run() {
 
     for _ in 0..2 {
         paused_holder::run(&server).await;
-        assert_eq!(with_any_token(&OUTPUT.take()), with_any_token(&printed));
+        assert_eq!(with_any_token(&OUTPUT.take()), with_any_token(printed));
     }
 }
 
