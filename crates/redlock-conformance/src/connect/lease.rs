@@ -3,6 +3,8 @@
 //! `must` fails a check at once. After a failed `should` it is tried again, because a busy machine
 //! may be the cause.
 
+use std::time::Duration;
+
 use redis::{Value, cmd};
 use redlock_core::{Config, Error};
 use redlock_driver::{Connect, Manager};
@@ -21,6 +23,7 @@ pub(super) async fn carries_a_lease<R: Connect>(bench: ConnectBench<R>) -> Outco
         .ttl(LONG)
         .attempts(1)
         .fencing_by_clock(false)
+        .restart_guard(Duration::ZERO)
         .build()
         .during("settings")?;
     let manager =

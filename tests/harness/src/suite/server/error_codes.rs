@@ -63,7 +63,11 @@ pub async fn error_codes_are_reported_as_node_faults<R: Adapter>() {
     let certain_for_plain = ["OOM", "MISCONF", "NOREPLICAS"];
     let uncertain = ["ERR", "UNKILLABLE", "MYERR", "EXECABORT"];
     let server = FakeServer::with_error("ERR");
-    let manager: Manager<R> = Manager::single(server.url(), config()).unwrap();
+    // After `LOADING` and the like, the guard would keep acquires from the server until it asks again.
+    let config = config()
+        .to_builder()
+        .restart_guard(std::time::Duration::ZERO);
+    let manager: Manager<R> = Manager::single(server.url(), config.build().unwrap()).unwrap();
     for code in certain
         .into_iter()
         .chain(certain_for_plain)
