@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use redlock_tests::harness::HANG_LIMIT;
 use redlock_tokio::events::{Event, ReleaseOutcome};
-use redlock_tokio::{Config, Lease, LossReason, Manager, MemoryServer, Tokio};
+use redlock_tokio::{Config, Lease, LossReason, Manager, MemoryServer, Renewal, Tokio};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
 
@@ -67,7 +67,12 @@ impl Metrics {
 async fn losses(end: impl AsyncFnOnce(Lease, &MemoryServer, &Manager)) -> i64 {
     let (server, manager) = start();
     let metrics = Metrics::of(&manager);
-    let lease = manager.lock("a").acquire().await.unwrap();
+    let lease = manager
+        .lock("a")
+        .auto_renew(Renewal::Off)
+        .acquire()
+        .await
+        .unwrap();
     assert_eq!(metrics.held.load(Relaxed), 1);
 
     end(lease, &server, &manager).await;
@@ -117,10 +122,7 @@ async fn lease_that_the_program_ends_is_no_loss() {
 
 #[tokio::test(start_paused = true)]
 async fn each_loss_counts_once() {
-    let expired = losses(async |_lease, server, _| {
-        server.hang();
-        sleep(TTL).await;
-    });
+    let expired = losses(async |_lease, _, _| sleep(TTL).await);
     assert_eq!(expired.await, 1);
 
     let released_late = losses(async |lease, _, _| {

@@ -108,7 +108,10 @@ async fn whole_ends_with_its_earliest_part() {
     let server = server();
     let manager = manager(&server);
     let parts = [
-        manager.lock("long").fencing("fence"),
+        manager
+            .lock("long")
+            .fencing("fence")
+            .auto_renew(Renewal::Off),
         manager
             .lock("short")
             .ttl(ms(5_000))

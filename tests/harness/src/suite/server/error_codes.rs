@@ -1,5 +1,7 @@
 //! Servers that reply with errors: the node counts as failed, and the error keeps its code.
 
+use std::time::Duration;
+
 use redlock_driver::{Config, Error, Fault, Manager, NotAcquiredReason, Outcome};
 
 use crate::harness::{
@@ -64,9 +66,7 @@ pub async fn error_codes_are_reported_as_node_faults<R: Adapter>() {
     let uncertain = ["ERR", "UNKILLABLE", "MYERR", "EXECABORT"];
     let server = FakeServer::with_error("ERR");
     // After `LOADING` and the like, the guard would keep acquires from the server until it asks again.
-    let config = config()
-        .to_builder()
-        .restart_guard(std::time::Duration::ZERO);
+    let config = config().to_builder().restart_guard(Duration::ZERO);
     let manager: Manager<R> = Manager::single(server.url(), config.build().unwrap()).unwrap();
     for code in certain
         .into_iter()
