@@ -162,7 +162,7 @@ fn use_all_subcommands(redlock: impl Fn(&[&str]) -> Command) {
     ]);
     assert_eq!(fenced.succeeded(), "42\n");
     call(&["bench", "--cycles", "1"]).assert(0, "ratio");
-    call(&["check"]).assert(1, "forgets");
+    call(&["check", "--restart-guard", "0"]).assert(1, "forgets");
 }
 
 /// Checks that each subcommand names the scheme to use.

@@ -129,7 +129,10 @@ pub(crate) async fn expect_reply(
 ) -> Result<(), Cause> {
     let mut commands = PackedPipeline::with_capacity(1);
     match key {
-        Some(key) => commands.push([&b"EVAL"[..], b"return 0", b"1", key.as_bytes()], 0),
+        Some(key) => {
+            // It has a key and an argument, like each script of a lease.
+            commands.push([&b"EVAL"[..], b"return 0", b"1", key.as_bytes(), b"0"], 0);
+        }
         None => commands.push([&b"PING"[..]], 0),
     }
     call(connection, commands).await.map(drop)

@@ -441,7 +441,12 @@ impl<S> NodeMachine<S> {
             // A request that a fallback refuses is never written, so the connection stays idle.
             Phase::Up if self.host.refusal(request).is_some() => {}
             Phase::Up => self.use_connection(now, request, options.lease),
-            Phase::Idle | Phase::Down(_) if self.dialer.is_idle() => self.connect(now),
+            Phase::Idle | Phase::Down(_) if self.dialer.is_idle() => {
+                if let Some(restarts) = &mut self.restarts {
+                    restarts.remember_key(request);
+                }
+                self.connect(now);
+            }
             // A dial, a test or a failover is under way already, or the node is closed.
             _ => {}
         }

@@ -29,7 +29,7 @@ pub(crate) struct RestartState<S> {
     changed_at: Option<Instant>,
     /// Set from a restart until it is logged, at the end of its guard.
     restores: Option<RestoreCount>,
-    /// The last result of [`any_key`](Self::any_key).
+    /// The key of a recent request.
     key: Option<Arc<str>>,
 
     watches: BTreeMap<RequestId, Entry<S>>,
@@ -100,13 +100,18 @@ impl<S> RestartState<S> {
         self.plan
     }
 
-    /// Returns the key of a request, which the user may therefore access. Without any request, it is
-    /// the key of the last call.
-    pub(super) fn any_key(&mut self, waiting: Option<&Entry<S>>) -> Option<Arc<str>> {
-        if let Some(entry) = waiting.or_else(|| self.watches.values().next()) {
-            self.key = Some(Arc::clone(&entry.request.key));
+    /// Remembers the key of a request that causes a dial. If that fails, so does the request, and a
+    /// later dial may have none.
+    pub(super) fn remember_key(&mut self, request: &Request) {
+        self.key = Some(Arc::clone(&request.key));
+    }
+
+    /// Returns the key of a current or recent request, which the user may therefore access.
+    pub(super) fn any_key(&self, waiting: Option<&Entry<S>>) -> Option<Arc<str>> {
+        match waiting.or_else(|| self.watches.values().next()) {
+            Some(entry) => Some(Arc::clone(&entry.request.key)),
+            None => self.key.clone(),
         }
-        self.key.clone()
     }
 
     pub(super) const fn on_dialled(&mut self, follows_outage: bool) {

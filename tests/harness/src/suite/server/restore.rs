@@ -240,14 +240,21 @@ pub async fn leases_outlast_the_restart_of_a_primary<R: Adapter>() {
         let fault = move || deployment.servers()[0].restart();
         assert_leases_are_kept(|| single::<R>(&url), &servers, fault).await;
     };
-    let in_cluster = async {
+    // After an outage, the rival's connection comes from a dial for which no request waits.
+    let in_cluster = async |outage: Duration| {
         let cluster = Cluster::start();
         let shard = cluster.shard_of("{a}");
         let (url, servers) = (cluster.url(), [Primary::clone(&cluster.shards()[shard])]);
-        let fault = move || cluster.shards()[shard].restart();
+        let fault = move || {
+            cluster.shards()[shard].kill();
+            thread::sleep(outage);
+            cluster.shards()[shard].restart();
+        };
         assert_leases_are_kept(|| single::<R>(&url), &servers, fault).await;
     };
-    join(behind_sentinels, in_cluster).await;
+
+    join(behind_sentinels, in_cluster(ms(0))).await;
+    in_cluster(ms(1_000)).await;
 }
 
 /// This is the user of the manual.

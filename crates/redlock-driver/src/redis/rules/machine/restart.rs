@@ -25,13 +25,13 @@ impl<S> NodeMachine<S> {
     }
 
     /// Returns a key that the user may access, for a query that needs one.
-    pub(crate) fn any_key(&mut self) -> Option<Arc<str>> {
+    pub(crate) fn any_key(&self) -> Option<Arc<str>> {
         let waiting = self.waiting.entries().front();
-        self.restarts.as_mut()?.any_key(waiting)
+        self.restarts.as_ref()?.any_key(waiting)
     }
 
     /// Returns a key with which a query can find out whether a shard's cluster is down.
-    pub(crate) fn shard_key(&mut self) -> Option<Arc<str>> {
+    pub(crate) fn shard_key(&self) -> Option<Arc<str>> {
         let is_shard = matches!(self.kind, NodeKind::Shard(_));
         self.any_key().filter(|_| is_shard)
     }
