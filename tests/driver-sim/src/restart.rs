@@ -6,7 +6,7 @@ use redlock_driver::Config;
 
 use crate::choices::{Millis, duration};
 use crate::scenario::{NodeFault, Scenario};
-use crate::several::setup::simulate_with;
+use crate::several::setup::{simulate, simulate_with};
 use crate::world::handle::pause;
 
 /// What has become of the first holder's lease when the rival's call ends.
@@ -106,4 +106,17 @@ fn restart_without_the_guard_gives_two_holders() {
     let outcome = play(cases()[0], &unguarded.build().unwrap());
 
     assert_eq!(outcome, Outcome::TwoHolders);
+}
+
+#[test]
+fn release_replaces_a_connection_that_was_dropped_between_two_probes() {
+    for held_for in [1_100, 1_400, 7_300] {
+        simulate(1, 1, 1, async |world, managers| {
+            let lease = managers[0].lock("a").acquire().await.unwrap();
+            pause(held_for).await;
+            world.state().drop_packets(0, 0);
+
+            lease.release().await.unwrap();
+        });
+    }
 }

@@ -58,7 +58,8 @@ fn release_replaces_a_connection_that_a_firewall_dropped() {
     let mut running = Running::start(&mut run_script(
         &[firewall.url()],
         &resource,
-        &["--ttl", "10m"],
+        // With the probes of the guard, the connection would not be idle.
+        &["--ttl", "10m", "--restart-guard", "0"],
         &script,
     ));
     files.await_line("runs");

@@ -16,8 +16,9 @@ pub async fn connections_dropped_by_a_load_balancer_lose_no_lease<R: Adapter>() 
     let nodes = shared_primaries(1);
     let ask = async |cut: Cut| {
         let balancer = Relay::start(nodes[0].address());
-        let manager: Manager<R> =
-            Manager::single(balancer.url(), long_timeouts().build().unwrap()).unwrap();
+        // With the probes of the guard, the connection of a held lease would not be idle.
+        let config = long_timeouts().restart_guard(ms(0)).build().unwrap();
+        let manager: Manager<R> = Manager::single(balancer.url(), config).unwrap();
         let lock = manager.lock(key("forgotten"));
         for round in 0..4 {
             let lease = lock.try_acquire().await;
