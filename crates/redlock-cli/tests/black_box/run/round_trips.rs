@@ -63,8 +63,9 @@ fn servers_without_compare_commands_need_two_scripts_and_keep_no_key() {
             assert_eq!(server.keys(), [""; 0], "{refuses:?}");
             // The query of the restart guard comes before these.
             let calls = server.calls();
-            let scripts = calls.iter().filter(|name| *name == "EVAL").count();
-            assert_eq!(scripts, 2, "{refuses:?}: {calls:?}");
+            let is_query = |name: &String| name == "INFO" || name == "EVALSHA";
+            let after_query = calls.rsplit(is_query).next().unwrap();
+            assert_eq!(after_query, ["EVAL", "EVAL"], "{refuses:?}: {calls:?}");
         }
     }
 }
