@@ -127,6 +127,8 @@ fn manager(urls: &[String]) -> Manager {
     let config = Config::builder()
         .ttl(TTL)
         .auto_renew(Renewal::Off)
+        // Each node restarts about every 2 s, so a majority would hardly ever be past its guard.
+        .restart_guard(Duration::ZERO)
         .operation_timeout(TTL / 2)
         .retry_delay(TTL / 10)
         .build()
