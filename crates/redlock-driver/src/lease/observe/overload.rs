@@ -3,9 +3,10 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use redlock_core::{CauseKind, Fault, Instant, NotAcquired, Outcome};
+use redlock_core::{Cause, CauseKind, Fault, Instant, NotAcquired, Outcome};
 use tracing::warn;
 
+use super::refusals::Refusals;
 use super::subscriber::catching_panic;
 use crate::log_target;
 use crate::node::Node;
@@ -21,12 +22,18 @@ pub(crate) struct OverloadReporter {
 impl OverloadReporter {
     /// Completes a failure for which [`is_overload`] is true, and logs it if that is due. The caller
     /// must hold no lock.
-    pub(crate) fn report(&self, now: Instant, nodes: &[Node], failure: &mut NotAcquired) {
-        // If a node is silent, attempts fill the window at any load. The caller must learn of the
-        // outage.
-        for (node, report) in nodes.iter().zip(&mut failure.quorum.nodes) {
+    pub(crate) fn report(
+        &self,
+        now: Instant,
+        nodes: &[Node],
+        refusals: &Refusals,
+        failure: &mut NotAcquired,
+    ) {
+        // If a node is silent, or waits for a replica, attempts fill the window at any load. The
+        // caller must learn of that cause.
+        for (index, (node, report)) in nodes.iter().zip(&mut failure.quorum.nodes).enumerate() {
             if is_overloaded(&report.outcome)
-                && let Some((NodeState::Down { cause, .. }, _)) = node.health(now)
+                && let Some(cause) = outage(now, node, refusals.state(now, index))
             {
                 report.outcome = Outcome::Fault(Fault::NotExecuted(cause));
             }
@@ -64,6 +71,20 @@ pub(crate) fn is_overload(failure: &NotAcquired) -> bool {
     let reports = failure.quorum.nodes.iter();
     let with_room = reports.filter(|report| !is_overloaded(&report.outcome));
     with_room.count() < failure.quorum.required
+}
+
+/// Returns why a node is down, or why its replicas do not confirm.
+fn outage(now: Instant, node: &Node, refusal: Option<NodeState>) -> Option<Cause> {
+    if let Some((NodeState::Down { cause, .. }, _)) = node.health(now) {
+        return Some(cause);
+    }
+
+    match refusal {
+        Some(NodeState::Down { cause, .. }) if cause.kind() == CauseKind::NotReplicated => {
+            Some(cause)
+        }
+        _ => None,
+    }
 }
 
 fn is_overloaded(outcome: &Outcome) -> bool {
