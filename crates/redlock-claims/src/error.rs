@@ -3,7 +3,7 @@
 use std::fmt;
 
 use redlock_core::server_at;
-use redlock_driver::{ConfigError, Error as LeaseError, Fault};
+use redlock_driver::{CauseKind, ConfigError, Error as LeaseError, Fault};
 use thiserror::Error as ThisError;
 
 use crate::item::{MAX_ID, MAX_PAYLOAD};
@@ -108,13 +108,14 @@ impl From<ConfigError> for Error {
     }
 }
 
-/// Returns the remedy for an error of a cluster. The other remedies speak of locks.
+/// Returns the remedy for an error of a cluster, or for eviction. The others do not fit a queue.
 fn remedy(fault: &Fault) -> String {
     let codes = ["MOVED", "ASK", "CLUSTERDOWN", "CROSSSLOT", "TRYAGAIN"].map(Some);
     let is_of_cluster = codes.contains(&fault.cause().code());
+    let is_evicting = fault.cause().kind() == CauseKind::Evicting;
 
     match fault.cause().remedy() {
-        Some(remedy) if is_of_cluster => format!(" (remedy: {remedy})"),
+        Some(remedy) if is_of_cluster || is_evicting => format!(" (remedy: {remedy})"),
         _ => String::new(),
     }
 }

@@ -231,7 +231,8 @@ pub(crate) fn add_call(keys: &Keys, config: &Config, delay: Duration) -> ScriptC
     )
 }
 
-/// Returns the last argument of a script that replicas confirm.
+/// Returns the last argument of a script that replicas confirm. Without the setting, the node makes
+/// it 1 while its server has a replica.
 pub(crate) const fn replicas_argument(config: &Config) -> &'static [u8] {
     if config.replicas() > 0 { b"1" } else { b"0" }
 }

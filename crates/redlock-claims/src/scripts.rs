@@ -106,11 +106,13 @@ pub(crate) static ADD: LuaScript = script!(
     "lua/unlisted.lua",
     "lua/add.lua"
 )
-.replicated();
+.replicated()
+.storing_item();
 
 /// Adds an item and replies 1, or gives it a new payload with all attempts and replies 0.
-pub(crate) static UPDATE: LuaScript =
-    script!(Update, "lua/unlisted.lua", "lua/update.lua").replicated();
+pub(crate) static UPDATE: LuaScript = script!(Update, "lua/unlisted.lua", "lua/update.lua")
+    .replicated()
+    .storing_item();
 
 /// Claims the next item: that of a claim that has run out, or one that was given back. After these,
 /// items whose delay is over take turns with those that are ready.

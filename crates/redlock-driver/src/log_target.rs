@@ -7,6 +7,9 @@ pub(crate) const OVERLOAD: &str = "redlock_driver::drive::overload";
 pub(crate) const HAND_OVER: &str = "redlock_driver::drive::hand_over";
 pub(crate) const LINE: &str = "redlock_driver::contention::line";
 pub(crate) const HEALTH: &str = "redlock_driver::transport::health";
+/// What replicas and eviction mean for leases. Its warnings are for the program too, and not part
+/// of the API.
+pub const PROTECTION: &str = "redlock_driver::redis::protection";
 pub(crate) const CONNECTIONS: &str = "redlock_driver::redis::managed::task";
 pub(crate) const DNS: &str = "redlock_driver::redis::connect::dial::resolver";
 pub(crate) const CREDENTIALS: &str = "redlock_driver::redis::connect::credentials";

@@ -311,6 +311,8 @@ impl Scenario {
             .retry_delay(choices.span(timeout / 4..=2 * timeout))
             .drift_factor(choices.one_of(&[0.0, 0.01, 0.1]))
             .replicas(self.replicas())
+            // No simulated server evicts, so this only decides whether a dial asks for `INFO`.
+            .allow_eviction(self.ttl.is_multiple_of(2))
             .repair(choices.one_in(2))
             .wake_on_release(!choices.one_in(3))
             .fencing_by_clock(choices.one_in(3));

@@ -85,7 +85,9 @@ async fn documented_rights_are_enough() {
         return;
     }
     let documented = BTreeSet::from_iter(queue_permissions());
-    assert_eq!(documented, RIGHTS.split(' ').map(str::to_owned).collect());
+    // Without the last two a queue works, but no replica confirms its writes.
+    let rights = RIGHTS.split(' ').chain(["+info", "+wait"]);
+    assert_eq!(documented, rights.map(str::to_owned).collect());
 
     for (name, keys) in [
         ("thumbnails", "~{thumbnails}:*"),

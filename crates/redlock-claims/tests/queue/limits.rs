@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use redis::cmd;
-use redlock_claims::{Error, MAX_PAYLOAD};
-use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers};
+use redlock_claims::{Claims, Error, MAX_PAYLOAD};
+use redlock_tests::harness::{HANG_LIMIT, Relay, Server, may_own_servers};
+use redlock_tokio::{Config, Manager};
 
 use crate::support::{Fixture, claim, ms, next, numbers, queue};
 
@@ -141,9 +142,8 @@ async fn serial_burst_of_adds_succeeds_with_the_default_timeout() {
     let Some(servers) = redlock_tests::harness::own_servers(1) else {
         return;
     };
-    let manager =
-        redlock_tokio::Manager::single(servers[0].url(), redlock_tokio::Config::default()).unwrap();
-    let queue = redlock_claims::Claims::new(&manager, "burst").unwrap();
+    let manager = Manager::single(servers[0].url(), Config::default()).unwrap();
+    let queue = Claims::new(&manager, "burst").unwrap();
     let count = if std::env::var_os("REDLOCK_LONG").is_some() {
         100_000
     } else {
@@ -153,4 +153,69 @@ async fn serial_burst_of_adds_succeeds_with_the_default_timeout() {
     let added = join_all(ids.iter().map(|id| queue.add(id, "payload"))).await;
     assert_eq!(added.into_iter().find_map(Result::err), None);
     assert_eq!(numbers(&queue).await, [count, 0, 0, 0]);
+}
+
+#[tokio::test]
+async fn cache_near_its_limit_takes_no_item_if_it_could_evict_that() {
+    redlock_tests::needs!(ServerErrors, Administration);
+    if !may_own_servers() {
+        return;
+    }
+    for (policy, is_refused) in [("allkeys-lru", true), ("volatile-lru", false)] {
+        let server = Server::builder()
+            .direct()
+            .arg("--maxmemory", "64mb")
+            .arg("--maxmemory-policy", policy)
+            .start();
+        let queue = queue(&server.url(), "cached", |settings| settings);
+        queue.add("early", "").await.unwrap();
+
+        let mut page = cmd("SETRANGE");
+        page.arg("page").arg(20_000_000).arg("x");
+        page.exec(&mut server.connection()).unwrap();
+        let used: u64 = server.info("used_memory").unwrap().parse().unwrap();
+        server.config_set("maxmemory", &(used + used / 20).to_string());
+        tokio::time::sleep(ms(200)).await;
+
+        let added = queue.add("late", "").await;
+        assert_eq!(added.is_err(), is_refused, "{policy}");
+        if let Err(error) = added {
+            assert!(
+                error.is_transient() && error.to_string().contains("allow_eviction"),
+                "{error}"
+            );
+        }
+
+        // Workers go on, and find no item that was refused.
+        let early = claim(&queue).await;
+        assert_eq!(early.require_fencing_token().ok(), early.fencing_token());
+        early.complete().await.unwrap();
+        assert_eq!(
+            queue.try_claim().await.unwrap().is_none(),
+            is_refused,
+            "{policy}"
+        );
+    }
+}
+
+/// The dial asks for `INFO` first, and two round trips are longer than the timeout.
+#[tokio::test]
+#[ignore = "slow"]
+async fn first_add_and_first_read_succeed_on_a_far_server() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().start();
+    let relay = Relay::start(server.address());
+    relay.delay_replies(ms(3_000));
+    let config = Config::builder()
+        .operation_timeout(ms(5_500))
+        .build()
+        .unwrap();
+    let manager = Manager::single(relay.url(), config).unwrap();
+    let queue = Claims::new(&manager, "far").unwrap();
+
+    let (added, holder) = tokio::join!(queue.add("first", ""), manager.holder("lock"));
+    added.unwrap();
+    assert!(holder.unwrap().is_none());
 }

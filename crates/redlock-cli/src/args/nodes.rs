@@ -83,11 +83,15 @@ pub(super) fn timeout_with_default(timeout: Arg, default: &str) -> Arg {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Nodes")]
 pub(crate) struct DurabilityArgs {
-    /// How many replicas must confirm the lock
+    /// How many replicas must confirm the lock [default: 1 if one is online]
     ///
-    /// A lease survives a failover to a replica that has confirmed it.
-    #[arg(long, value_name = "NUMBER", default_value = "0")]
-    replicas: u32,
+    /// A lease survives a failover to a replica that has confirmed it. By default, locking goes on
+    /// without replicas. With a number, it never goes on with fewer. 0 turns confirmation off.
+    #[arg(long, value_name = "NUMBER")]
+    replicas: Option<u32>,
+    /// Take locks from a Redis that is evicting keys, and accept a second holder
+    #[arg(long)]
+    allow_eviction: bool,
     /// Take no lock this long after a Redis restart: 0, or above --ttl [default: 2s]
     ///
     /// By default, a server that has just started grants nothing for 2s, in which holders set their
@@ -100,7 +104,12 @@ pub(crate) struct DurabilityArgs {
 impl DurabilityArgs {
     /// Returns the settings of the library for these options.
     pub(crate) fn config(&self, ttl: Duration, timeout: Option<Duration>) -> ConfigBuilder {
-        let mut builder = Config::builder().ttl(ttl).replicas(self.replicas);
+        let mut builder = Config::builder()
+            .ttl(ttl)
+            .allow_eviction(self.allow_eviction);
+        if let Some(replicas) = self.replicas {
+            builder = builder.replicas(replicas);
+        }
         if let Some(guard) = self.restart_guard {
             builder = builder.restart_guard(guard);
         }

@@ -1,20 +1,18 @@
-//! Prints what the library logs about its connections, for `--verbose`. Nothing else depends on the
-//! log.
+//! Prints the library's warnings about replicas and eviction, and with `--verbose` what it logs about
+//! its connections. Nothing else depends on the log.
 
 use std::fmt;
 
-use redlock_driver::TYPED_LOG_TARGETS;
+use redlock_driver::{PROTECTION_LOG_TARGET, TYPED_LOG_TARGETS};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber, subscriber};
 
 use super::stderr::Reporter;
 
-pub(super) fn print_if_verbose(reporter: &Reporter) {
-    if reporter.is_verbose() {
-        // Fails only if there is a subscriber already. This is the only place that sets one.
-        let _ = subscriber::set_global_default(LogPrinter(reporter.clone()));
-    }
+pub(super) fn print(reporter: &Reporter) {
+    // Fails only if there is a subscriber already. This is the only place that sets one.
+    let _ = subscriber::set_global_default(LogPrinter(reporter.clone()));
 }
 
 struct LogPrinter(Reporter);
@@ -22,6 +20,10 @@ struct LogPrinter(Reporter);
 impl Subscriber for LogPrinter {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let target = metadata.target();
+        if !self.0.is_verbose() {
+            return target == PROTECTION_LOG_TARGET && *metadata.level() <= Level::WARN;
+        }
+
         let is_wanted = metadata.is_event() && *metadata.level() <= Level::DEBUG;
         is_wanted && target.starts_with("redlock_driver") && !TYPED_LOG_TARGETS.contains(&target)
     }

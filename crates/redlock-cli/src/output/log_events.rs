@@ -47,10 +47,10 @@ enum Warning {
 }
 
 impl EventPrinter {
-    /// Creates a printer and makes it the listener of the manager. With `--verbose`, the library's
-    /// log is printed too.
+    /// Creates a printer and makes it the listener of the manager. A part of the library's log is
+    /// printed too.
     pub(crate) fn install(manager: &Manager, reporter: &Reporter) -> Arc<Self> {
-        library_log::print_if_verbose(reporter);
+        library_log::print(reporter);
         let printer = Arc::new(Self::default());
 
         let this = Arc::clone(&printer);

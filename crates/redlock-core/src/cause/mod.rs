@@ -56,12 +56,16 @@ pub enum CauseKind {
     /// The node has granted the key or its extension, but that cannot count towards the majority.
     /// The detail says why.
     NotCounted,
-    /// Fewer replicas than [`ConfigBuilder::replicas`](crate::ConfigBuilder::replicas) asks for
-    /// have confirmed the command, or the server cannot tell. The detail says which.
+    /// No replica has confirmed the command in time, or fewer than
+    /// [`ConfigBuilder::replicas`](crate::ConfigBuilder::replicas) asks for, or the server cannot
+    /// tell. The detail says which.
     NotReplicated,
     /// The connection was idle or silent, and turned out to be dead. An attempt to acquire that
     /// fails for this reason is repeated once, within its own time.
     Stale,
+    /// The server is evicting keys, perhaps that of another holder, so it grants nothing: see
+    /// [`ConfigBuilder::allow_eviction`](crate::ConfigBuilder::allow_eviction).
+    Evicting,
 }
 
 impl Cause {
@@ -274,6 +278,7 @@ impl fmt::Display for Cause {
             CauseKind::NotCounted => "granted, but not counted",
             CauseKind::Quarantined => "in quarantine",
             CauseKind::NotReplicated => "not confirmed by replicas",
+            CauseKind::Evicting => "the server is evicting keys",
             CauseKind::Stale => "connection lost while it was idle",
             CauseKind::NoScripts => {
                 "the server does not allow scripts, without which a lease can be neither extended nor given back"

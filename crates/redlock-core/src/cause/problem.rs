@@ -116,6 +116,8 @@ problems! {
     Unconfirmed => "the reply does not count",
     /// A write has no reply in time, and replicas must confirm it.
     AwaitsReplicas,
+    /// The primary has replied, but no replica has confirmed in time, and none is ruled out yet.
+    LateReplica,
     /// No server listens at the address.
     Refused ["connection refused", "Connection refused"],
     /// The peer has reset the connection.
@@ -163,7 +165,11 @@ impl Problem {
     pub(super) const fn is_timeout(self) -> bool {
         matches!(
             self,
-            Self::SlowResolver | Self::Unconfirmed | Self::NoConnection | Self::NoReply
+            Self::SlowResolver
+                | Self::Unconfirmed
+                | Self::LateReplica
+                | Self::NoConnection
+                | Self::NoReply
         )
     }
 

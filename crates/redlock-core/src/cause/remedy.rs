@@ -4,12 +4,18 @@ use super::{Cause, CauseKind, ConnectStep, Problem};
 use crate::command::ErrorClass;
 
 impl Cause {
-    /// Returns what to do about an error of a server, or about a server that refuses scripts or
-    /// more connections. Returns `None` for other causes, or if no remedy is known.
+    /// Returns what to do about an error of a server, or about a server that evicts keys, or
+    /// refuses scripts or more connections. Returns `None` for other causes, or if no remedy is known.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         if self.kind == CauseKind::NoScripts {
             return Some(SCRIPTS_REMEDY);
+        }
+
+        if self.kind == CauseKind::Evicting {
+            return Some(
+                "keep locks on a separate Redis, or accept a second holder with allow_eviction (--allow-eviction)",
+            );
         }
 
         // The server sends this and closes the connection, so it comes with several kinds.
@@ -105,6 +111,9 @@ impl Cause {
             }
             (Problem::AwaitsReplicas, _) => {
                 "check that the primary has enough replicas (INFO replication)"
+            }
+            (Problem::LateReplica, _) => {
+                "check that replica and its link to the primary (INFO replication)"
             }
             (Problem::NotPrimary, _) => "wait until the sentinels name a primary",
             (_, Some(ConnectStep::Provider)) => {

@@ -23,7 +23,8 @@ pub struct ConfigBuilder {
     hold_at_least: Option<Duration>,
     repair: Option<bool>,
     restart_guard: Option<Duration>,
-    replicas: u32,
+    replicas: Option<u32>,
+    allow_eviction: bool,
     wake_on_release: bool,
     fencing_by_clock: Option<bool>,
 }
@@ -181,7 +182,10 @@ impl ConfigBuilder {
 
     /// Counts an acquire or extension only when this many replicas of the server have confirmed it
     /// (`WAIT`). The same holds for the span of [`hold_at_least`](Self::hold_at_least) and for the
-    /// writes of a queue. The default is 0: off.
+    /// writes of a queue. 0 turns confirmation off.
+    ///
+    /// Without this setting, one replica confirms while the primary has one online, and calls go on
+    /// if it has none. With it, they never go on with fewer.
     ///
     /// A lease and its fencing token then survive a failover, if the promoted replica is one that
     /// has confirmed. While the primary has fewer replicas, as it may after a failover, no lease is
@@ -194,7 +198,20 @@ impl ConfigBuilder {
     /// `WAIT` and `CLIENT ID`. The library must open the node's connections itself, or creating the
     /// manager fails.
     pub const fn replicas(mut self, replicas: u32) -> Self {
-        self.replicas = replicas;
+        self.replicas = Some(replicas);
+        self
+    }
+
+    /// Takes leases and queue items from a server that is evicting keys too. Off by default.
+    ///
+    /// Such a server may have evicted the key of a holder, so **two clients can then hold the same
+    /// lease**. Without this setting, a call fails with
+    /// [`CauseKind::Evicting`](crate::CauseKind::Evicting) if the server has an evicting
+    /// `maxmemory-policy`, and is over 90 % full or has evicted keys within the ttl.
+    ///
+    /// This is a setting of the manager, not of one lock.
+    pub const fn allow_eviction(mut self, allow: bool) -> Self {
+        self.allow_eviction = allow;
         self
     }
 
@@ -289,6 +306,7 @@ impl ConfigBuilder {
             repair: self.repair,
             restart_guard: self.restart_guard,
             replicas: self.replicas,
+            allow_eviction: self.allow_eviction,
             wake_on_release: self.wake_on_release,
             fencing_by_clock: self.fencing_by_clock,
             store: Store::Redis,
@@ -317,6 +335,7 @@ impl From<&Config> for ConfigBuilder {
             repair: config.repair,
             restart_guard: config.restart_guard,
             replicas: config.replicas,
+            allow_eviction: config.allow_eviction,
             wake_on_release: config.wake_on_release,
             fencing_by_clock: config.fencing_by_clock,
         }

@@ -45,7 +45,8 @@ pub struct Config {
     pub(super) hold_at_least: Option<Duration>,
     pub(super) repair: Option<bool>,
     pub(super) restart_guard: Option<Duration>,
-    pub(super) replicas: u32,
+    pub(super) replicas: Option<u32>,
+    pub(super) allow_eviction: bool,
     pub(super) wake_on_release: bool,
     pub(super) fencing_by_clock: Option<bool>,
     pub(super) store: Store,
@@ -224,11 +225,30 @@ impl Config {
         !matches!(self.restart_guard, Some(Duration::ZERO))
     }
 
-    /// Returns how many replicas must confirm a write. The driver carries this out, not the
-    /// machine. See [`ConfigBuilder::replicas`](crate::ConfigBuilder::replicas).
+    /// Returns how many replicas must always confirm a write: 0 unless
+    /// [`ConfigBuilder::replicas`](crate::ConfigBuilder::replicas) is set. The driver carries this
+    /// out, not the machine.
     #[must_use]
     pub const fn replicas(&self) -> u32 {
-        self.replicas
+        match self.replicas {
+            Some(replicas) => replicas,
+            None => 0,
+        }
+    }
+
+    /// Whether one replica confirms each write while the primary has one online. For the driver,
+    /// and not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn follows_replicas(&self) -> bool {
+        self.replicas.is_none()
+    }
+
+    /// Whether a server that is evicting keys may grant leases. The driver carries this out, not
+    /// the machine. See [`ConfigBuilder::allow_eviction`](crate::ConfigBuilder::allow_eviction).
+    #[must_use]
+    pub const fn allow_eviction(&self) -> bool {
+        self.allow_eviction
     }
 
     /// Whether the nodes notify a waiting caller when the key goes. The driver carries this out,
@@ -283,7 +303,8 @@ impl Default for Config {
             hold_at_least: None,
             repair: None,
             restart_guard: None,
-            replicas: 0,
+            replicas: None,
+            allow_eviction: false,
             wake_on_release: true,
             fencing_by_clock: None,
             store: Store::Redis,

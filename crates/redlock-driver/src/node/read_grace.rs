@@ -7,7 +7,7 @@ use futures_util::FutureExt as _;
 use redlock_core::{Fault, Instant, Reply};
 
 use super::Node;
-use crate::request::Request;
+use crate::request::{Request, is_delayed_by_dial};
 use crate::runtime::lag::{CATCH_UP_INTERVAL, CATCH_UP_TURNS, is_late};
 use crate::runtime::{Runtime, timeout};
 
@@ -40,8 +40,28 @@ impl ReadGrace {
     }
 }
 
-/// Sends a request. Returns `None` if there is no reply by its deadline.
+/// Sends a request. Returns `None` if there is no reply by its deadline. If the query of a dial has
+/// used up the time of a read, that begins again once.
 pub(crate) async fn send_until_deadline(
+    runtime: &impl Runtime,
+    node: &Node,
+    request: &Request,
+) -> Option<Result<Reply, Fault>> {
+    let limit = request.deadline.saturating_since(runtime.now());
+    let result = send_once(runtime, node, request).await;
+
+    match &result {
+        Some(Err(fault)) if request.is_plain_call() && is_delayed_by_dial(fault) => {
+            let mut repetition = request.clone();
+            repetition.deadline = runtime.now().saturating_add(limit);
+            // In a box, so that this rare case does not enlarge the future of each read.
+            Box::pin(async move { send_once(runtime, node, &repetition).await }).await
+        }
+        _ => result,
+    }
+}
+
+async fn send_once(
     runtime: &impl Runtime,
     node: &Node,
     request: &Request,

@@ -5,7 +5,7 @@
 //! | --- | --- | --- |
 //! | no manager | shared by the clones of the [`Node`] | shared by them too |
 //! | a manager | those of the clones | that of the clones. Without an address, its own |
-//! | a manager with `restart_guard` or `replicas` | its own | its own |
+//! | a manager with `restart_guard`, `replicas` or `allow_eviction` | its own | its own |
 //! | a queue, or a trial lease | its own | that of its manager |
 
 use std::sync::{Arc, OnceLock};

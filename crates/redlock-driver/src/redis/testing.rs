@@ -459,7 +459,11 @@ impl Connection for FakeConnection {
     }
 }
 
-/// Returns the default settings without the restart guard, to whose query a [`FakeServer`] does not reply.
+/// Returns the default settings without those for which a dial asks the server about itself. A
+/// [`FakeServer`] does not reply to that.
 pub(crate) fn unguarded() -> ConfigBuilder {
-    Config::builder().restart_guard(Duration::ZERO)
+    Config::builder()
+        .restart_guard(Duration::ZERO)
+        .replicas(0)
+        .allow_eviction(true)
 }

@@ -16,6 +16,8 @@ pub(crate) struct Description {
     pub(crate) is_taken: fn(&Reply) -> bool,
     /// Whether replicas must confirm it in any role.
     pub(crate) is_replicated: bool,
+    /// Whether it puts an item into a queue.
+    pub(crate) stores_item: bool,
     /// Whether the script takes the arguments of several calls, and then replies with an array of
     /// their replies.
     pub(crate) is_joinable: bool,
@@ -71,6 +73,7 @@ impl Description {
             syntaxes,
             is_taken,
             is_replicated: false,
+            stores_item: false,
             is_joinable: false,
             model: None,
             digest: OnceLock::new(),

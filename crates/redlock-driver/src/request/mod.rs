@@ -15,12 +15,13 @@ use std::time::Duration;
 
 use redlock_core::{
     Command, CommandExtras, CommandId, DelayedRelease, Fault, FencingToken, HolderInfo, Instant,
-    Intent, MemoryScript, NodeId, Override, Quarantine, ServerError, StoredValue, Token, Ttl,
+    Intent, MemoryScript, NodeId, Override, Problem, Quarantine, ServerError, StoredValue, Token,
+    Ttl,
 };
 
 pub(crate) use self::description::{Description, Syntax};
 pub use self::health::NodeState;
-pub(crate) use self::health::{HealthEvent, HealthTracker};
+pub(crate) use self::health::{HealthEvent, HealthTracker, LoggedOnce};
 pub(crate) use self::key_watch::{KeyState, KeyWatch, MANAGER_LEN, ManagerDigest, ValueDigest};
 pub(crate) use self::leftover_releases::LeftoverReleases;
 pub(crate) use self::logged_failures::{CauseClass, LoggedFailures};
@@ -346,6 +347,24 @@ impl Request {
         acquires_lease && !self.is_trial && !self.is_restore()
     }
 
+    /// Whether it asks for a new lease, or puts an item into a queue.
+    pub(crate) fn is_grant(&self) -> bool {
+        let acquires_lease = self.kind == RequestKind::Lease && self.is_plain_acquire();
+        acquires_lease || self.description.stores_item
+    }
+
+    /// Makes a script of a queue write even if it changes nothing. An earlier call may have made the
+    /// change on another connection, and `WAIT` covers that only together with a later write.
+    pub(crate) fn demand_write(&mut self) {
+        let takes_demand = self.description.is_of_queue() && self.description.is_replicated;
+        if takes_demand
+            && let Some(details) = &mut self.details
+            && let Some(demand) = Arc::make_mut(details).arguments.last_mut()
+        {
+            *demand = b"1".to_vec();
+        }
+    }
+
     /// Whether it extends or renews a lease, and not a claim.
     pub(crate) fn extends_lease(&self) -> bool {
         self.kind == RequestKind::Lease && self.role == Role::Extend
@@ -353,6 +372,12 @@ impl Request {
 
     pub(crate) fn is_read(&self) -> bool {
         self.kind == RequestKind::Read
+    }
+
+    /// Whether it is a read, or a call of a queue that belongs to no claim.
+    pub(crate) fn is_plain_call(&self) -> bool {
+        let is_of_queue = self.role == Role::Other && self.description.is_of_queue();
+        is_of_queue || matches!(self.kind, RequestKind::Read | RequestKind::TimeLeft)
     }
 
     /// Whether the request must write to succeed. A claim writes nothing if it finds no item.
@@ -572,6 +597,11 @@ impl From<Command> for Request {
 /// written before it.
 pub(crate) fn script_fault(error: ServerError) -> Fault {
     error.into_fault(&Intent::CompareAndDelete { token: NO_TOKEN })
+}
+
+/// Returns whether a request was not sent, because the query of a dial has used up its time.
+pub(crate) fn is_delayed_by_dial(fault: &Fault) -> bool {
+    matches!(fault, Fault::NotExecuted(cause) if cause.problem() == Problem::Starting)
 }
 
 /// The most attempts to acquire that a manager has in flight. The limits of a node follow from it.

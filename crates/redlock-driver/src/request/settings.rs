@@ -16,6 +16,10 @@ pub(crate) struct NodeSettings {
     pub(crate) restart_guard: Option<Duration>,
     /// How many replicas must confirm a write.
     pub(crate) replicas: u32,
+    /// Whether one replica confirms a write, while the server has one online.
+    pub(crate) follows_replicas: bool,
+    /// Whether a server that is evicting keys grants nothing.
+    pub(crate) refuses_eviction: bool,
 }
 
 impl NodeSettings {
@@ -27,6 +31,9 @@ impl NodeSettings {
             restores_leases,
             restart_guard,
             replicas,
+            // A lock with `replicas(0)` asks for no number of replicas, as the default does.
+            follows_replicas: _,
+            refuses_eviction,
         } = Self::from(own);
         let manager = Self::from(manager);
 
@@ -37,7 +44,17 @@ impl NodeSettings {
         if replicas != manager.replicas {
             return Err(ConfigError::PerManager { field: "replicas" });
         }
+        // Settings that do not name it take it from the manager.
+        if !refuses_eviction && manager.refuses_eviction {
+            let field = "allow_eviction";
+            return Err(ConfigError::PerManager { field });
+        }
         Ok(())
+    }
+
+    /// Returns whether the node needs the server's `INFO` among its requests.
+    pub(crate) const fn needs_info(self) -> bool {
+        self.follows_replicas || self.refuses_eviction
     }
 }
 
@@ -47,6 +64,8 @@ impl From<&Config> for NodeSettings {
             restores_leases: config.restores_leases(),
             restart_guard: config.restart_guard(),
             replicas: config.replicas(),
+            follows_replicas: config.follows_replicas(),
+            refuses_eviction: !config.allow_eviction(),
         }
     }
 }

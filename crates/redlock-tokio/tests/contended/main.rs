@@ -7,6 +7,8 @@
     reason = "a test fails by panicking"
 )]
 
+mod eviction;
+mod failover;
 mod faults;
 mod foreign_keys;
 mod line;

@@ -36,8 +36,10 @@ fn idle_manager_and_its_queues_ask_each_sentinel_once_a_second_on_one_connection
                     .map(async |queue| queue.counts().await.unwrap()),
             )
             .await;
+            // The queries for these calls must be over.
+            pause(100).await;
             let before = commands(&world);
-            pause(10_500).await;
+            pause(10_400).await;
             // Every tenth query also lists the replicas.
             assert_eq!(commands(&world) - before, 33);
             let state = world.state();

@@ -82,6 +82,11 @@ impl State {
     pub(super) fn reply(&mut self, link: usize, bytes: Vec<u8>) {
         if !self.links[link].is_cut {
             let at = self.next_reply_at(link);
+
+            // A call that has waited for the `INFO` of a dial may begin again when that arrives.
+            if bytes.windows(7).any(|part| part == b"run_id:") {
+                self.delayed_until = self.delayed_until.max(at);
+            }
             self.schedule(at, Event::Deliver(link, bytes));
         }
     }

@@ -56,7 +56,7 @@ impl State {
             [name, ..] if server.forbidden.contains(&name) => no_permission(name),
             ["AUTH", ..] => encode(&Reply::Ok),
             ["HELLO", "3", ..] => "%1\r\n+proto\r\n:3\r\n".to_owned(),
-            ["INFO", "server"] => {
+            ["INFO"] | ["INFO", "server"] => {
                 // A call whose last attempt has waited for this query begins again.
                 let waits_until = self.now + self.scenario.timeout;
                 self.delayed_until = self.delayed_until.max(waits_until);

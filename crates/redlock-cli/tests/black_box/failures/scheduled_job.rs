@@ -212,8 +212,13 @@ fn restart_before_reply(server: &Server, files: &Files, stall: Duration) {
 /// Starts a machine whose key is set, while the relay holds the reply back.
 fn start_and_withhold_grant(relay: &Relay, server: &Server, files: &Files) -> Running {
     relay.delay_replies(HANG_LIMIT);
-    // With the guard, the acquire would wait for the reply to its query.
-    let options = ["--at-least=10m", "--restart-guard=0"];
+    // With the defaults, the acquire would wait for the reply to the query of the dial.
+    let options = [
+        "--at-least=10m",
+        "--restart-guard=0",
+        "--replicas=0",
+        "--allow-eviction",
+    ];
     let machine = start(&relay.url(), files, &options);
     wait_until("the key is set", HANG_LIMIT, || {
         server.command_calls("set") > 0

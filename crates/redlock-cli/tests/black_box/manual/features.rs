@@ -117,7 +117,7 @@ fn probe(server: &Server, feature: &str, cell: &str) {
             assert!(server.command_calls("wait") > 0);
         }
         "restart_guard" => run(&[cell, "1h"], "true").assert(69, "restarted"),
-        "verify, verify_with" => call(&urls, &[cell, "--key-prefix", "lock:"]).assert(1, "forgets"),
+        "verify, verify_with" => call(&urls, &[cell, "--key-prefix", "lock:"]).assert(0, "forgets"),
         "queues" => {
             server.set("{queues}:added", "1");
             call(&urls, &[cell, "--name", feature]).assert(0, "no item waits");

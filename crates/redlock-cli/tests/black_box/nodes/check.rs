@@ -134,9 +134,8 @@ fn advice_for_a_managed_redis_ends_with_0() {
 
     let cache = instance("volatile-lru");
     let first = check(&urls(&cache[..1]), &["--ttl", "2m"]);
-    for advice in ["a separate Redis", "--replicas 1"] {
-        first.assert(2, advice);
-    }
+    first.assert(2, "a separate Redis");
+    assert!(!first.stdout.contains("--replicas"), "{first:?}");
 
     let separate = instance("noeviction");
     let options = printed_options("A managed Redis");

@@ -1,9 +1,9 @@
 //! Repeats an `acquire` that has failed during a failover. Its few attempts end before sentinels
-//! have named the new primary.
+//! have named the new primary, or before a silent replica is ruled out.
 
 use std::time::Duration;
 
-use redlock_core::{Config, Error};
+use redlock_core::{Config, Error, NotAcquired, Outcome, Problem};
 
 use super::Lock;
 use crate::runtime::{Runtime, timeout};
@@ -37,7 +37,8 @@ pub(crate) async fn across_failover<R: Runtime, T, E, F: Future<Output = Result<
 
         // A repetition is of no use if another client has the resource, if the failure has
         // outlasted the time that a failover needs, or if there was no failover.
-        if failure.is_taken() || waited >= MAX_FAILOVER_TIME || !locks.iter().any(had_failover) {
+        let may_be_failover = has_late_replica(failure) || locks.iter().any(had_failover);
+        if failure.is_taken() || waited >= MAX_FAILOVER_TIME || !may_be_failover {
             return result;
         }
 
@@ -61,6 +62,18 @@ pub(crate) async fn across_failover<R: Runtime, T, E, F: Future<Output = Result<
             None => return result,
         }
     }
+}
+
+/// Returns whether a node has granted the key, and its replica has not confirmed that in time.
+fn has_late_replica(failure: &NotAcquired) -> bool {
+    failure
+        .quorum
+        .nodes
+        .iter()
+        .any(|report| match &report.outcome {
+            Outcome::Fault(fault) => fault.cause().problem() == Problem::LateReplica,
+            _ => false,
+        })
 }
 
 fn shortest_hold<R: Runtime>(locks: &[Lock<R>]) -> Option<Duration> {

@@ -22,11 +22,18 @@ impl LuaScript {
         Self(description, kind)
     }
 
-    /// Lets the manager's `replicas` confirm the script. With replicas, it must write whatever it
+    /// Lets replicas confirm the script. If its last argument is 1, it must write whatever it
     /// replies, because `WAIT` covers only the writes of its own connection.
     #[must_use]
     pub const fn replicated(mut self) -> Self {
         self.0.is_replicated = true;
+        self
+    }
+
+    /// Says that the script puts an item into a queue, which a server that evicts must not get.
+    #[must_use]
+    pub const fn storing_item(mut self) -> Self {
+        self.0.stores_item = true;
         self
     }
 

@@ -8,7 +8,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant, Reply};
 
 use super::batch_rules::CallBatch;
 use crate::node::Node;
-use crate::request::Request;
+use crate::request::{Request, is_delayed_by_dial};
 use crate::runtime::{Runtime, timeout};
 
 /// A batch that has a reply or has failed.
@@ -52,6 +52,7 @@ async fn send_request(
     limit: Duration,
 ) -> Result<Reply, Fault> {
     let mut time = SteppedTimeout::new(limit, runtime.now());
+    let mut has_begun_again = false;
 
     loop {
         request.deadline = runtime.now().saturating_add(time.left);
@@ -72,6 +73,12 @@ async fn send_request(
                 return reply.now_or_never().unwrap_or(Err(unknown));
             }
         };
+
+        if !has_begun_again && result.as_ref().is_err_and(is_delayed_by_dial) {
+            has_begun_again = true;
+            time = SteppedTimeout::new(limit, runtime.now());
+            continue;
+        }
 
         if !may_retry(&result) || time.left <= RETRY_INTERVAL {
             return result;

@@ -27,6 +27,8 @@ pub struct NodeFacts {
     pub(super) shards: Vec<(Arc<str>, ServerFacts)>,
     /// The `down-after-milliseconds` of its sentinels, if it has any.
     pub(crate) down_after: Option<Duration>,
+    /// Whether the node can wait for replicas, as one with connections of the user cannot.
+    pub(crate) can_await_replicas: bool,
 }
 
 /// The name of a server, and its facts or why there are none.
@@ -73,6 +75,7 @@ impl NodeFacts {
             min_ttl,
             shards,
             down_after: None,
+            can_await_replicas: true,
         }
     }
 
@@ -98,6 +101,7 @@ impl NodeFacts {
             check: Ok(()),
             min_ttl: Duration::ZERO,
             shards: Vec::new(),
+            can_await_replicas: true,
             down_after: None,
         }
     }
@@ -152,6 +156,8 @@ pub struct ServerFacts {
     pub(super) open_slots: Vec<u16>,
     /// The addresses of its replicas that do not get its writes at once.
     pub(super) replicas_behind: Vec<String>,
+    /// Why it refuses `WAIT`, if it has replicas.
+    pub(super) wait_refusal: Option<Cause>,
     /// How long it waits before it begins a full copy for a replica, if it says so.
     pub(super) copy_delay: Option<Duration>,
     /// Its `cluster-node-timeout`, if it is a member of a cluster and says so.
@@ -230,6 +236,9 @@ impl ServerFacts {
             self.role = Role::Replica;
         }
         self.replicas = self.replicas.max(other.replicas);
+        if self.wait_refusal.is_none() {
+            self.wait_refusal.clone_from(&other.wait_refusal);
+        }
         self.active_replication |= other.active_replication;
         self.uptime = self.uptime.min(other.uptime);
         self.appendonly &= other.appendonly;

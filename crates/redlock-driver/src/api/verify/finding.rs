@@ -143,13 +143,19 @@ pub enum FindingKind {
         /// The shortest time after which the node deletes a key.
         min_ttl: Duration,
     },
-    /// The server has more replicas than must confirm a lease. If another one is promoted, there
-    /// can be two holders. See [`ConfigBuilder::replicas`](redlock_core::ConfigBuilder::replicas).
+    /// The server has more replicas than must confirm a lease, because `replicas` is set lower, or
+    /// the connections are your own. If another one is promoted, there can be two holders. See [`ConfigBuilder::replicas`](redlock_core::ConfigBuilder::replicas).
     ForgetsOnFailover {
         /// How many replicas the server has.
         replicas: u64,
         /// How many must confirm.
         confirming: u32,
+    },
+    /// The server has replicas and refuses `WAIT`, so none confirms a lease. There can be two holders
+    /// after a failover.
+    CannotConfirm {
+        /// The reply to `WAIT`.
+        cause: Cause,
     },
     /// The server is moving slots of a cluster to or from another one. If either fails over before
     /// that ends, Redis forgets the move: there can be two holders, and a fencing counter can begin
@@ -245,6 +251,7 @@ impl FindingKind {
             Self::ForgetsOnCrash { .. } => "forgets-on-crash",
             Self::ForgetsWhileSaving => "forgets-while-saving",
             Self::ForgetsOnFailover { .. } => "forgets-on-failover",
+            Self::CannotConfirm { .. } => "cannot-confirm",
             Self::MayForget => "may-forget",
             Self::MayLoseFencing => "may-lose-fencing",
             Self::RestartGuardUnsupported { .. } => "restart-guard-unsupported",

@@ -246,7 +246,8 @@ async fn query_node<R: Runtime>(
     };
 
     let name = Arc::clone(node.name());
-    let facts = NodeFacts::new(name, servers, check, node.abilities().min_ttl);
+    let mut facts = NodeFacts::new(name, servers, check, node.abilities().min_ttl);
+    facts.can_await_replicas = node.abilities().accepts_replicas;
     (facts, finding)
 }
 

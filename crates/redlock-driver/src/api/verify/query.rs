@@ -38,6 +38,7 @@ pub(crate) async fn query(
     read_settings(connection, &mut facts).await;
     if facts.replicas > 0 {
         read_failover_times(connection, &mut facts).await;
+        facts.wait_refusal = wait_refusal(connection).await;
     }
     if facts.shard {
         read_cluster(connection, is_cluster, &mut facts).await;
@@ -47,6 +48,13 @@ pub(crate) async fn query(
     }
 
     Ok(facts)
+}
+
+/// Returns the error of a `WAIT` for no replica, which does not block.
+async fn wait_refusal(connection: &impl Connection) -> Option<Cause> {
+    let wait = cmd("WAIT").arg(0).arg(1).to_owned();
+    let cause = call_server(connection, wait).await.err()?;
+    codec::is_refusal(&cause).then_some(cause)
 }
 
 /// Returns whether the server says that the user `default` may not set `key`. `ACL GETUSER` would

@@ -26,9 +26,14 @@ impl FindingKind {
                  or give the user the permission ~{KEY}*"
             ),
             Self::ForgetsOnFailover { replicas, .. } => format!(
-                "set replicas({replicas}), or --replicas {replicas}; there are then no leases while a replica is \
-                 missing: see docs/choosing.md#should-replicas-confirm-leases"
+                "give the client a URL and leave replicas unset, so that one confirms while any is online, or set \
+                 replicas({replicas}), or --replicas {replicas}: see docs/choosing.md#should-replicas-confirm-leases"
             ),
+            Self::CannotConfirm { .. } => {
+                "give the user the permission +wait. If the service lacks WAIT, use fencing tokens: see \
+                 docs/choosing.md#should-replicas-confirm-leases"
+                    .to_owned()
+            }
             Self::SharedKeys => "name each server once, and none that replicates another".to_owned(),
             Self::Replica => "name its primary instead, which must not be one of the other nodes".to_owned(),
             Self::ActiveReplication => {
@@ -63,8 +68,8 @@ impl FindingKind {
                  it, as with redis-cli --cluster fix".to_owned()
             }
             Self::MayEvict { .. } => {
-                "keep locks on a separate Redis that evicts no keys. Without eviction, a full cache would refuse the \
-                 writes of all programs: see docs/operations.md#how-do-i-set-up-a-node"
+                "keep locks on a separate Redis that evicts no keys: a full cache loses held leases, and grants no new \
+                 ones. Without eviction, it would refuse the writes of all programs: see docs/operations.md#how-do-i-set-up-a-node"
                     .to_owned()
             }
             Self::ForgetsOnRestart { .. } | Self::ForgetsOnCrash { .. } | Self::ForgetsWhileSaving => {
@@ -150,6 +155,9 @@ impl fmt::Display for FindingKind {
             }
             Self::ForgetsOnFailover { replicas, confirming } => {
                 write!(f, "may lose locks in a failover: {confirming} of {replicas} replicas must confirm them")
+            }
+            Self::CannotConfirm { cause } => {
+                write!(f, "may lose locks in a failover, because it refuses WAIT: {}", cause.brief())
             }
             Self::Replica => f.write_str("is a replica"),
             Self::ActiveReplication => {

@@ -137,6 +137,15 @@ impl BackendOptions {
         options.settings.restores_leases = false;
         options
     }
+
+    /// Returns the same options for connections of the user. These may reconnect by themselves, or
+    /// lead to several servers, so what one reply says about a server does not hold for the next.
+    pub(super) fn without_server_checks(&self) -> Self {
+        let mut options = self.without_short_guard();
+        options.settings.follows_replicas = false;
+        options.settings.refuses_eviction = false;
+        options
+    }
 }
 
 /// What the back ends of a manager and of its queues know of their node together. Each kind uses

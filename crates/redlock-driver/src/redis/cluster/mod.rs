@@ -20,4 +20,4 @@ mod slot_rules;
 pub(crate) use self::health::ClusterHealth;
 pub(crate) use self::members::Members;
 pub(crate) use self::router::ClusterConnection;
-pub(crate) use self::slot_rules::{Redirect, hash_slot};
+pub(crate) use self::slot_rules::{Redirect, has_replica_for, hash_slot};

@@ -188,6 +188,24 @@ impl SlotMap {
     }
 }
 
+/// Returns whether a reply to `CLUSTER SLOTS` has a replica for the slot of this key, or `None` if
+/// it lacks that slot. A replica is missing there once a majority of the primaries has flagged it.
+pub(crate) fn has_replica_for(reply: &Value, key: &str) -> Option<bool> {
+    let slot = i64::from(hash_slot(key.as_bytes()));
+
+    reply
+        .as_sequence()?
+        .iter()
+        .find_map(|range| match range.as_sequence()? {
+            [Value::Int(first), Value::Int(last), _primary, replicas @ ..]
+                if (*first..=*last).contains(&slot) =>
+            {
+                Some(!replicas.is_empty())
+            }
+            _ => None,
+        })
+}
+
 /// Returns the address in the first two elements of a member that the server at `from` has listed.
 fn member_address(member: &Value, from: &str) -> Option<Arc<str>> {
     let [host, port, ..] = member.as_sequence()? else {

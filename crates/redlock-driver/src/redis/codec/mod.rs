@@ -7,6 +7,7 @@ mod negotiation;
 mod packed;
 mod rejection;
 pub(super) mod reply;
+mod server_state;
 mod syntax;
 
 pub(super) use self::encode::begin_script;
@@ -20,4 +21,5 @@ pub(super) use self::negotiation::{NOT_EXECUTED, Next, SyntaxNegotiation};
 pub use self::packed::PackedPipeline;
 pub(super) use self::rejection::is_transient;
 pub(crate) use self::reply::from_value as reply;
+pub(crate) use self::server_state::{Memory, OnlineReplica, Replication, ServerState};
 pub(super) use self::syntax::Capabilities;

@@ -16,7 +16,7 @@ pub(crate) use self::dial::{Attempt, OnDnsFailure, Progress, backoff, no_connect
 pub use self::dial::{CONNECT_TIMEOUT, DIAL_TIMEOUT, Resolved, Resolver};
 pub(crate) use self::purpose::Purpose;
 pub(crate) use self::query_dial::{LastQueryDial, QueryDial};
-pub(crate) use self::run_query::{Mark, RunReply, expect_reply, query_run};
+pub(crate) use self::run_query::{Greeting, Mark, RunReply, expect_reply, query_info, query_run};
 pub(crate) use self::server::Server;
 pub(crate) use self::survey::query_each_address;
 pub(crate) use self::tls::probe::{speaks_resp, speaks_tls};

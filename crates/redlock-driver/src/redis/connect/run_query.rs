@@ -1,4 +1,5 @@
-//! Asks a server about its run for the short restart guard, and reads and leaves the mark.
+//! Asks the server of a new connection about itself, and reads and leaves the mark of the short
+//! restart guard.
 //!
 //! A *run* is the life of one server process. The *mark* is a script that a client leaves in the
 //! script cache before its first acquire on a run.
@@ -10,8 +11,9 @@ use redlock_core::{
     Cause, CauseKind, ConnectStep, ErrorClass, Instant, Problem, Reply, RunInfo, RunReport, script,
 };
 
-use crate::redis::codec::{self, InfoFields, PackedPipeline, UPTIME};
+use crate::redis::codec::{self, InfoFields, PackedPipeline, ServerState, UPTIME};
 use crate::redis::socket::Connection;
+use crate::runtime::Runtime;
 
 /// What a server replies when it is asked about its run.
 #[derive(Debug)]
@@ -35,7 +37,37 @@ pub(crate) struct Mark {
     digest: Arc<str>,
 }
 
-/// Asks for the run id, the uptime and the mark, as a rule in one round trip.
+/// What a dial learns about its server.
+pub(crate) struct Greeting {
+    pub(crate) run: RunReply,
+    /// `None` if `INFO` was not asked for.
+    pub(crate) server: Option<ServerState>,
+    /// How long the server took to reply.
+    pub(crate) took: Duration,
+}
+
+/// Asks only for `INFO`, for a node without the short restart guard.
+///
+/// # Errors
+/// The cause, if the connection broke or the server takes no commands on it.
+pub(crate) async fn query_info(
+    runtime: &impl Runtime,
+    connection: &impl Connection,
+) -> Result<Greeting, Cause> {
+    let mut commands = PackedPipeline::with_capacity(1);
+    commands.push([&b"INFO"[..]], 0);
+
+    let now = runtime.now();
+    let info = call(connection, commands).await?.pop();
+    let took = runtime.now().saturating_since(now);
+
+    if let Some(Reply::Error(error)) = &info {
+        judge_error(now, error.to_cause())?;
+    }
+    Ok(Greeting::new(took, RunReply::Unsupported, info.as_ref()))
+}
+
+/// Asks for `INFO` and the mark, as a rule in one round trip.
 ///
 /// A shard of a cluster refuses all commands with keys for the first 2 s of its run, which would use
 /// up the guard. `shard_key` is any key that the user may access, to find that out.
@@ -43,20 +75,38 @@ pub(crate) struct Mark {
 /// # Errors
 /// The cause, if the connection broke or the server takes no commands on it.
 pub(crate) async fn query_run(
-    now: Instant,
+    runtime: &impl Runtime,
     connection: &impl Connection,
     asks_info: bool,
     shard_key: Option<&str>,
-) -> Result<RunReply, Cause> {
-    let mut mark = Mark::new(script::MARK);
+) -> Result<Greeting, Cause> {
     let mut commands = PackedPipeline::with_capacity(2);
     if asks_info {
-        commands.push([&b"INFO"[..], b"server"], 0);
+        commands.push([&b"INFO"[..]], 0);
     }
-    mark.pack_read(&mut commands);
+    Mark::new(script::MARK).pack_read(&mut commands);
 
+    let now = runtime.now();
     let mut replies = call(connection, commands).await?;
-    let mut is_marked = match replies.pop() {
+    let took = runtime.now().saturating_since(now);
+
+    let mark_reply = replies.pop();
+    let info = replies.pop();
+
+    let run = judge_run(now, connection, info.as_ref(), mark_reply, shard_key).await?;
+    Ok(Greeting::new(took, run, info.as_ref()))
+}
+
+/// Decides what the first two replies say about the run, and asks further if they are not enough.
+async fn judge_run(
+    now: Instant,
+    connection: &impl Connection,
+    info: Option<&Reply>,
+    mark_reply: Option<Reply>,
+    shard_key: Option<&str>,
+) -> Result<RunReply, Cause> {
+    let mut mark = Mark::new(script::MARK);
+    let mut is_marked = match mark_reply {
         Some(Reply::Error(error)) if ErrorClass::of(error.code()) != ErrorClass::NoScript => {
             return judge_error(now, error.to_cause());
         }
@@ -64,8 +114,8 @@ pub(crate) async fn query_run(
         None => return Ok(RunReply::Unsupported),
     };
 
-    let text = match replies.pop() {
-        Some(Reply::Text(text)) => String::from_utf8_lossy(&text).into_owned(),
+    let text = match info {
+        Some(Reply::Text(text)) => String::from_utf8_lossy(text).into_owned(),
         _ => String::new(),
     };
     let info = read_info(&text);
@@ -138,6 +188,26 @@ pub(crate) async fn expect_reply(
     call(connection, commands).await.map(drop)
 }
 
+impl Greeting {
+    /// Makes the greeting of a proxy that closes the connection at the query.
+    pub(crate) fn of_closing_proxy() -> Self {
+        Self {
+            run: RunReply::Closes,
+            server: Some(ServerState::default()),
+            took: Duration::ZERO,
+        }
+    }
+
+    fn new(took: Duration, run: RunReply, info: Option<&Reply>) -> Self {
+        let server = info.map(|reply| {
+            let mut server = ServerState::default();
+            server.add_info(reply);
+            server
+        });
+        Self { run, server, took }
+    }
+}
+
 impl Mark {
     fn new(script: &str) -> Self {
         Self {
@@ -198,7 +268,7 @@ async fn call(connection: &impl Connection, commands: PackedPipeline) -> Result<
     Err(outage.with_step(Some(ConnectStep::Reply)))
 }
 
-/// Decides what an error in the reply to a read of the mark means.
+/// Decides what an error in the reply to the query of a dial means.
 fn judge_error(asked_at: Instant, cause: Cause) -> Result<RunReply, Cause> {
     match cause.code().map(ErrorClass::of) {
         Some(ErrorClass::Unavailable) => Ok(RunReply::Unavailable { asked_at, cause }),

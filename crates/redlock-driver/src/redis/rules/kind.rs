@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use super::pipeline::Entry;
+use super::pipeline::{Deployment, Entry};
 use super::requests::acceptance::RequestIds;
 use super::sentinel::SentinelState;
 use super::shard::ShardState;
@@ -38,6 +38,14 @@ impl<S> NodeKind<S> {
     /// Returns whether the node learns of it when a replica takes the place of its server.
     pub(super) const fn may_fail_over(&self) -> bool {
         matches!(self, Self::Sentinel(_) | Self::Shard(_))
+    }
+
+    pub(super) const fn deployment(&self) -> Deployment {
+        match self {
+            Self::Unmanaged | Self::Standalone => Deployment::Standalone,
+            Self::Sentinel(_) => Deployment::Sentinel,
+            Self::Shard(_) => Deployment::Cluster,
+        }
     }
 
     /// Returns the source of the ids for a new node.

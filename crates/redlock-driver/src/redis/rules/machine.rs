@@ -4,8 +4,10 @@
 //! is current, retired or stalled, and [`HostTrust`] which is a fallback while DNS fails.
 //!
 //! This file has the steps that all kinds of nodes share. [`cluster`] and [`sentinel`] have those
-//! of one [`NodeKind`], and [`restart`] those of the short restart guard.
+//! of one [`NodeKind`], [`restart`] those of the short restart guard, and [`checks`] those against
+//! failovers and eviction.
 
+mod checks;
 mod cluster;
 mod restart;
 mod sentinel;
@@ -23,7 +25,9 @@ use super::connections::host_name::{HostTrust, MOVE_TIMEOUT, needs_token};
 use super::connections::idle::IdleTest;
 use super::connections::set::ConnectionSet;
 use super::connections::silence::{DialTime, SilenceTimer};
+use super::eviction::EvictionWatch;
 use super::health::HealthReporter;
+use super::info::InfoSupport;
 use super::jitter::Jitter;
 use super::kind::NodeKind;
 use super::outbox::{LeaveReason, Outbox, Output};
@@ -80,6 +84,11 @@ pub(crate) struct NodeMachine<S> {
     releases: PendingReleases<S>,
     /// `None` without the short restart guard.
     restarts: Option<RestartState<S>>,
+    info: InfoSupport,
+    /// `None` with `allow_eviction`.
+    eviction: Option<EvictionWatch>,
+    /// When a write has last waited for replicas that are late.
+    late_replicas_at: Option<Instant>,
 
     health: HealthReporter,
     jitter: Jitter,
@@ -98,7 +107,9 @@ impl<S> NodeMachine<S> {
             phase: Phase::Idle,
             connections: ConnectionSet::new(PipelineOptions {
                 replicas: settings.replicas,
-                is_cluster: matches!(kind, NodeKind::Shard(_)),
+                follows_replicas: settings.follows_replicas,
+                deployment: kind.deployment(),
+                ..PipelineOptions::default()
             }),
             age: ConnectionAge::new(),
             host: HostTrust::default(),
@@ -109,6 +120,9 @@ impl<S> NodeMachine<S> {
             waiting: WaitingRequests::new(),
             releases: PendingReleases::new(kind.may_fail_over()),
             restarts: settings.restores_leases.then(RestartState::new),
+            info: InfoSupport::new(settings.needs_info()),
+            eviction: settings.refuses_eviction.then(EvictionWatch::default),
+            late_replicas_at: None,
             health: HealthReporter::new(health, settings.restart_guard),
             // `on_task_started` brings the real seed.
             jitter: Jitter::new(0),
@@ -242,6 +256,7 @@ impl<S> NodeMachine<S> {
             .chain(self.kind.rerouted())
             .chain(self.waiting.entries())
             .chain(self.releases.entries())
+            .chain(self.connections.unconfirmed_entries())
             .chain(self.kind.deferred())
             .filter(|entry| entry.is_open_release())
             .map(|entry| &entry.request)
@@ -346,6 +361,10 @@ impl<S> NodeMachine<S> {
             let timeout = acceptance::start_timeout(now, entry, options)?;
             self.health.expect_reply(timeout, self.unanswered());
             self.dialer.raise_timeout(options.reply_timeout);
+            // A read has no options. Its dial includes a reply of the server, and may take as long.
+            if entry.request.is_read() {
+                self.dialer.raise_timeout(entry.reply_timeout);
+            }
             self.out.wake_at(entry.request.deadline);
             self.prepare_connection(now, &entry.request, options);
 
@@ -539,6 +558,15 @@ impl<S> NodeMachine<S> {
         self.refuse_after_restart(now);
         self.refuse_while_starting(now);
 
+        if self.can_evict() {
+            self.refuse_while_evicting(now);
+            if self.must_read_memory(now)
+                && let Some(batch) = self.read_memory(now)
+            {
+                return Some(batch);
+            }
+        }
+
         if let NodeKind::Sentinel(sentinel) = &mut self.kind
             && self
                 .connections
@@ -617,6 +645,8 @@ impl<S> NodeMachine<S> {
             return;
         };
 
+        let is_confirming = connection.is_confirming();
+
         let current_works = self.is_managed_current(generation) && replies.broken().is_none();
         if current_works || was_stalled {
             self.silence.end_backoff();
@@ -633,7 +663,17 @@ impl<S> NodeMachine<S> {
         if current_works && self.phase.idle_test().is_some() {
             self.resume(now);
         }
-        self.finish_batch(now, batch, was_stalled, &mut replies);
+
+        // The requests of a batch are judged by the reply to the query behind them.
+        let query = replies.take_query_reply();
+        let findings = query.map(|reply| self.on_query_reply(now, batch, replies.took(), &reply));
+        let needs_checks = findings.is_some() || is_confirming || self.can_evict();
+        self.finish_batch(now, batch, was_stalled, needs_checks, &mut replies);
+
+        if needs_checks {
+            self.review_unconfirmed(now, generation, findings.unwrap_or_default());
+            self.refuse_while_evicting(now);
+        }
 
         // Older connections that are still untested then count as dead, so their acquires fail.
         if current_works && !self.connections.retired().is_empty() {
@@ -664,12 +704,14 @@ impl<S> NodeMachine<S> {
     }
 
     /// Ends the try of each request of a batch, or defers its reply until there is evidence.
+    /// `needs_checks` says that the server may have replicas, or may be evicting.
     #[inline]
     fn finish_batch(
         &mut self,
         now: Instant,
         batch: BatchId,
         was_stalled: bool,
+        needs_checks: bool,
         replies: &mut BatchReplies<S>,
     ) {
         let shows_health = self.is_managed_current(batch.generation);
@@ -700,17 +742,28 @@ impl<S> NodeMachine<S> {
                 ended = self.judge_restore(now, batch.generation, ended, replies.is_marked());
             }
 
-            let must_defer = match self.kind.as_sentinel() {
-                Some(sentinel) => {
-                    sentinel.must_defer(now, batch, &ended) && !self.is_urgent_refusal(now, &ended)
-                }
-                None => false,
-            };
-            if must_defer && let NodeKind::Sentinel(sentinel) = &mut self.kind {
-                sentinel.defer(now, batch, ended);
+            if needs_checks {
+                self.check_and_finish(now, batch, replies, ended);
             } else {
-                self.finish(now, ended);
+                self.finish_or_defer(now, batch, ended);
             }
+        }
+    }
+
+    /// Ends the try of a request, or defers its reply until there is evidence from sentinels.
+    #[inline(always)]
+    fn finish_or_defer(&mut self, now: Instant, batch: BatchId, ended: EndedTry<S>) {
+        let must_defer = match self.kind.as_sentinel() {
+            Some(sentinel) => {
+                sentinel.must_defer(now, batch, &ended) && !self.is_urgent_refusal(now, &ended)
+            }
+            None => false,
+        };
+
+        if must_defer && let NodeKind::Sentinel(sentinel) = &mut self.kind {
+            sentinel.defer(now, batch, ended);
+        } else {
+            self.finish(now, ended);
         }
     }
 
@@ -820,6 +873,7 @@ impl<S> NodeMachine<S> {
         // A deferred reply may wait for its first confirmation only on the current connection,
         // which `expire_written` may retire.
         self.review_deferred(now);
+        self.expire_unconfirmed(now);
 
         // Waiting requests expire only without a connection, so a stalled one is left first.
         self.expire_written(now);
@@ -863,6 +917,7 @@ impl<S> NodeMachine<S> {
             dial,
             self.waiting.next_timeout(now, &self.phase),
             self.health.reply_due(),
+            self.connections.next_unconfirmed_timeout(),
             self.kind.as_sentinel().and_then(SentinelState::next_review),
             self.phase.idle_test().and_then(IdleTest::fails_at),
             self.restarts.as_ref().and_then(RestartState::next_probe),

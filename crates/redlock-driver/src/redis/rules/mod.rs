@@ -15,6 +15,8 @@
 //! | [`pipeline`] | what is written on one connection, and which reply belongs to which request |
 //! | [`health`] | whether users see the node as down |
 //! | [`restart`] | what a server that has just started is sent, and which leases hear of its restart |
+//! | [`info`] | whether the server is asked about its replicas and its memory |
+//! | [`eviction`] | whether the server is evicting keys, and grants nothing |
 //! | [`kind`] | which of the next two parts a node has |
 //! | [`sentinel`] | when sentinels and replicas are asked, and which replies wait for them |
 //! | [`shard`] | what a primary of a cluster does after a redirect or a failover |
@@ -22,7 +24,9 @@
 //! The rules that [`sentinel`] applies are in `redis/sentinel/rules/`.
 
 mod connections;
+mod eviction;
 mod health;
+mod info;
 mod jitter;
 mod kind;
 mod machine;
@@ -38,7 +42,7 @@ mod shard;
 pub(super) use self::connections::set::MAX_RETIRED;
 pub(super) use self::kind::NodeKind;
 pub(super) use self::machine::NodeMachine;
-pub(super) use self::outbox::{LeaveReason, Output};
+pub(super) use self::outbox::{LeaveReason, Notice, Output};
 pub(super) use self::requests::acceptance::UNMANAGED_TIMEOUT;
 pub(super) use self::requests::redirects::{MAX_REDIRECTS, TICK_INTERVAL};
 pub(super) use self::restart::{GuardQuery, RunQueryPlan};

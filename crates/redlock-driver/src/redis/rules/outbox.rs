@@ -53,6 +53,9 @@ pub(crate) enum Output {
     Restarted(RestoreCount),
     /// A reply needs evidence from the sentinels. It was read at this time, or is expected then.
     AskSentinels(Instant),
+    /// Writes wait for a late replica, so the sentinels must say soon whether they rule it out.
+    ListReplicas,
+    Notice(Notice),
     /// The server refuses `WAIT` with this error.
     WaitRefused(Cause),
     /// The server accepts `WAIT` again.
@@ -68,6 +71,20 @@ pub(crate) enum Output {
         class: ErrorClass,
         count: u32,
     },
+}
+
+/// What the log says once about the protection against failovers and eviction.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Notice {
+    /// The server refuses `INFO`.
+    NoInfo(Cause),
+    /// The server has a replica, and refuses `WAIT`.
+    NoWait(Cause),
+    /// The server has a memory limit, and this evicting policy.
+    CanEvict(Box<str>),
+    /// Writes go on without the replicas at these addresses.
+    RuledOut(Vec<Arc<str>>),
+    ReplicaBack,
 }
 
 /// Why a connection is left.

@@ -7,7 +7,9 @@ use redlock_core::Instant;
 
 use super::connections::set::ConnectionSet;
 use super::outbox::{Outbox, Output};
-use super::pipeline::{BatchId, EndedTry, Entry, MAX_BATCH, Pipeline, ReplicaConfirmation};
+use super::pipeline::{
+    BatchId, EndedTry, Entry, MAX_BATCH, Pipeline, ReplicaConfirmation, Supervisor,
+};
 use super::requests::repeated_releases::PendingReleases;
 use super::requests::waiting::WaitingRequests;
 use crate::redis::sentinel::{
@@ -46,6 +48,11 @@ impl<S> SentinelState<S> {
 
     pub(super) const fn verdict(&self) -> &Verdict {
         &self.failover.view().verdict
+    }
+
+    /// Returns who says which replica would be promoted first.
+    pub(super) fn supervisor(&self) -> Supervisor<'_> {
+        self.failover.view().replicas.supervisor()
     }
 
     /// Returns whether a failover has been under way, or may have been, within the last `span`.

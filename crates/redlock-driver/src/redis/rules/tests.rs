@@ -381,6 +381,8 @@ impl World {
                 | Output::Restarted(_)
                 | Output::WaitRefused(_)
                 | Output::WaitAccepted
+                | Output::ListReplicas
+                | Output::Notice(_)
                 | Output::ReplicaOnline(_)
                 | Output::NotReplaced(_) => {}
             }

@@ -263,6 +263,12 @@ impl Member {
             .input(now, |machine| machine.on_replica_online(name));
     }
 
+    /// Notes that writes wait for late replicas.
+    pub(crate) fn on_late_replicas(&self, now: Instant) {
+        self.group
+            .input(now, |machine| machine.on_late_replicas(now));
+    }
+
     pub(super) fn group(&self) -> &Group {
         &self.group
     }

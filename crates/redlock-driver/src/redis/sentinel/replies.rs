@@ -195,7 +195,10 @@ pub(super) fn announced_replicas(
         replicas.push(ListedReplica {
             name: address_name(&host, port),
             run_id: run_id.map(Arc::from),
-            has_priority_0: instance.text("slave-priority") == "0",
+            priority: instance
+                .text("slave-priority")
+                .parse()
+                .unwrap_or(DEFAULT_PRIORITY),
             contact: instance.contact(),
             link: instance.link(primary),
         });
@@ -214,7 +217,7 @@ pub(super) fn unannounced_replicas(count: usize, cache: &[CachedInfo]) -> Vec<Li
     let entry = |number| ListedReplica {
         name: format!("{number} with replica-announced no").into(),
         run_id: None,
-        has_priority_0: false,
+        priority: DEFAULT_PRIORITY,
         // `Silent` also stands for the priority 0: both rule out a replica in the same way.
         contact: if number <= promotable {
             Contact::Replies
@@ -271,6 +274,9 @@ const TIMER_INTERVAL: Duration = Duration::from_millis(50);
 /// Bounds the memory for a number that a server has sent.
 const MAX_UNANNOUNCED: usize = 64;
 
+/// The default of `replica-priority`.
+const DEFAULT_PRIORITY: u32 = 100;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -300,8 +306,8 @@ mod tests {
         ] {
             assert_eq!(replica(fields).contact, contact, "{fields}");
         }
-        assert!(replica("slave-priority=0").has_priority_0);
-        assert!(!replica("slave-priority=100").has_priority_0);
+        assert_eq!(replica("slave-priority=0").priority, 0);
+        assert_eq!(replica("slave-priority=10").priority, 10);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use super::guard_query;
 use super::shared::Shared;
 use crate::redis::codec;
 use crate::redis::connect::{
-    Attempt, CONNECT_TIMEOUT, DIAL_TIMEOUT, Progress, Purpose, Resolved, RunReply, Uptime, backoff,
+    Attempt, CONNECT_TIMEOUT, DIAL_TIMEOUT, Greeting, Progress, Purpose, Resolved, Uptime, backoff,
     no_connection, query_uptime, within,
 };
 use crate::redis::endpoint::Endpoint;
@@ -27,7 +27,7 @@ use crate::runtime::{Runtime, timeout};
 pub(super) struct Dialled<C> {
     pub(super) connection: C,
     pub(super) uptime: Option<Uptime>,
-    pub(super) run: Option<RunReply>,
+    pub(super) greeting: Option<Greeting>,
     pub(super) resolved: Resolved,
 }
 
@@ -70,7 +70,7 @@ pub(super) async fn dial<R: Connect>(
                 None => endpoint.connect(runtime, &attempt, Purpose::Requests).await,
             }
         };
-        let (connection, run) = guard_query::open_and_query(shared, open).await?;
+        let (connection, greeting) = guard_query::open_and_query(shared, open).await?;
 
         // Replicas confirm by `WAIT`, which covers only the writes of its own connection.
         if replicas > 0 {
@@ -85,7 +85,7 @@ pub(super) async fn dial<R: Connect>(
         Ok(Dialled {
             connection,
             uptime,
-            run,
+            greeting,
             resolved: attempt.resolved(),
         })
     };

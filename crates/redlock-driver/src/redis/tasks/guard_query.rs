@@ -6,16 +6,16 @@ use std::sync::Arc;
 use redlock_core::{Cause, ConnectStep, Problem};
 
 use super::shared::Shared;
-use crate::redis::connect::{RunReply, expect_reply, query_run};
+use crate::redis::connect::{Greeting, expect_reply, query_info, query_run};
 use crate::redis::rules::{GuardQuery, RunQueryPlan};
 use crate::redis::socket::{Connect, Connection};
 use crate::runtime::timeout;
 
-/// Opens a connection with `open`, and asks its server about its run if the plan says so.
+/// Opens a connection with `open`, and asks its server about itself if the plan says so.
 pub(super) async fn open_and_query<R: Connect, F>(
     shared: &Shared<R>,
     open: impl Fn() -> F,
-) -> Result<(R::Connection, Option<RunReply>), Cause>
+) -> Result<(R::Connection, Option<Greeting>), Cause>
 where
     F: Future<Output = Result<R::Connection, Cause>>,
 {
@@ -45,7 +45,10 @@ where
 
     match query(shared, &connection, plan).await {
         Ok(reply) => Ok((connection, Some(reply))),
-        Err(cause) if is_closed_at_query(&cause) => Ok((open().await?, Some(RunReply::Closes))),
+        Err(cause) if is_closed_at_query(&cause) => {
+            let connection = open().await?;
+            Ok((connection, Some(Greeting::of_closing_proxy())))
+        }
         Err(cause) => Err(cause),
     }
 }
@@ -65,7 +68,7 @@ pub(super) async fn run<R: Connect>(
     let result = async {
         let is_marked = match &planned {
             GuardQuery::Run(_, plan) => {
-                let reply = query(&shared, &connection, *plan).await?;
+                let reply = query(&shared, &connection, *plan).await?.run;
                 shared.input(|machine, now| machine.on_run(now, generation, reply));
                 return Ok(());
             }
@@ -94,11 +97,15 @@ async fn query<R: Connect>(
     shared: &Shared<R>,
     connection: &impl Connection,
     plan: RunQueryPlan,
-) -> Result<RunReply, Cause> {
-    let now = shared.runtime.now();
+) -> Result<Greeting, Cause> {
+    let runtime = &shared.runtime;
+    if !shared.options.settings.restores_leases {
+        return query_info(runtime, connection).await;
+    }
+
     let asks_info = plan != RunQueryPlan::WithoutInfo;
     let shard_key = shared.lock().machine.shard_key();
-    query_run(now, connection, asks_info, shard_key.as_deref()).await
+    query_run(runtime, connection, asks_info, shard_key.as_deref()).await
 }
 
 /// Returns whether the peer has closed the connection without a reason.

@@ -1,11 +1,11 @@
 //! Logs what happens to the connections of a node.
 
-use redlock_core::{Cause, ErrorClass};
-use tracing::{debug, warn};
+use redlock_core::{Cause, ErrorClass, printable};
+use tracing::{debug, info, warn};
 
 use crate::log_target;
 use crate::redis::connect::Uptime;
-use crate::redis::rules::{LeaveReason, Output};
+use crate::redis::rules::{LeaveReason, Notice, Output};
 use crate::request::{CauseClass, LoggedFailures};
 
 /// Warns of the first failure of each kind, and logs its repetitions at DEBUG.
@@ -98,6 +98,7 @@ impl ConnectionLog {
                     "server has restarted"
                 );
             }
+            Output::Notice(notice) => log_notice(node, notice),
             Output::NotReplaced(cause) => self.on_not_replaced(node, cause),
             Output::Health(event) => event.log(node),
             Output::Left(_, LeaveReason::Stalled)
@@ -107,6 +108,7 @@ impl ConnectionLog {
             | Output::ReportRead
             | Output::QueryGuard(..)
             | Output::AskSentinels(_)
+            | Output::ListReplicas
             | Output::WaitRefused(_)
             | Output::WaitAccepted
             | Output::ReplicaOnline(_)
@@ -121,6 +123,33 @@ impl ConnectionLog {
             debug!(target: log_target::CONNECTIONS, %node, %cause, "{message}");
         } else {
             warn!(target: log_target::CONNECTIONS, %node, %cause, "{message}");
+        }
+    }
+}
+
+/// The manual tells operators to look for the first words of each message.
+fn log_notice(node: &str, notice: &Notice) {
+    match notice {
+        // Most such servers have neither replicas nor a memory limit, so this is no warning.
+        Notice::NoInfo(cause) => info!(
+            target: log_target::PROTECTION, %node, %cause,
+            "cannot see whether the server has replicas or evicts keys: that needs INFO (+info)"
+        ),
+        Notice::NoWait(cause) => warn!(
+            target: log_target::PROTECTION, %node, %cause,
+            "no replica can confirm writes, so a failover can give two holders: that needs WAIT (+wait)"
+        ),
+        Notice::CanEvict(policy) => warn!(
+            target: log_target::PROTECTION, %node, policy = %printable(policy),
+            "the server can evict keys, and grants no lease while it is nearly full: \
+             keep locks on a separate Redis, or set allow_eviction (--allow-eviction)"
+        ),
+        Notice::RuledOut(addresses) => warn!(
+            target: log_target::PROTECTION, %node, replicas = %addresses.join(","),
+            "going on without the confirmation of a replica, because none that could be promoted replies"
+        ),
+        Notice::ReplicaBack => {
+            info!(target: log_target::PROTECTION, %node, "a replica confirms writes again");
         }
     }
 }

@@ -35,6 +35,13 @@ impl Warnings {
         about_node.map(|it| it.message.clone()).collect()
     }
 
+    /// Counts the messages about this node that begin with these words.
+    pub fn count(&self, node: &str, words: &str) -> usize {
+        let all = ALL.lock().unwrap();
+        let is_match = |it: &&Warning| it.node == node && it.message.starts_with(words);
+        all[self.first..].iter().filter(is_match).count()
+    }
+
     /// Returns for each logged restart of this node how many leases were restored.
     pub fn restarts_of(&self, node: &str) -> Vec<u64> {
         let all = ALL.lock().unwrap();

@@ -94,6 +94,7 @@ pub async fn documented_rights_are_sufficient_and_necessary<R: Adapter>() {
     }
 
     // Without any of the rights something fails. Only `EVALSHA` can be replaced, by `EVAL`. `PTTL` is for the program.
+    // `INFO` and `WAIT` are against eviction and failovers.
     let rights: Vec<_> = line
         .split(' ')
         .filter(|word| word.starts_with('+') && *word != "+pttl")
@@ -114,7 +115,7 @@ pub async fn documented_rights_are_sufficient_and_necessary<R: Adapter>() {
         change(&mut connection, &right.replace('+', "-"));
         let outcome = use_lease::<R>(&server, "resp2").await;
         // Where `SET` has `IFEQ`, a lease is extended without `PEXPIRE`.
-        let spare = right == "+evalsha"
+        let spare = matches!(right, "+evalsha" | "+info" | "+wait")
             || (right == "+pexpire" && capabilities().can_extend_without_scripts());
         assert_eq!(outcome.is_ok(), spare, "without {right}: {outcome:?}");
         change(&mut connection, right);

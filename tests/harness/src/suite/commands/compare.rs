@@ -13,7 +13,12 @@ use crate::suite::support::{
 fn config() -> Config {
     // Some tests check the new ttl of an extended lease, and some count the commands.
     let config = long_timeouts().ttl(ms(20_000));
-    config.restart_guard(Duration::ZERO).build().unwrap()
+    config
+        .restart_guard(Duration::ZERO)
+        .replicas(0)
+        .allow_eviction(true)
+        .build()
+        .unwrap()
 }
 
 /// A user without the right to use scripts, on the server under test.

@@ -26,7 +26,8 @@ const REFUSALS: [Option<Refusal>; 5] = [
     Some(Refusal::Close),
 ];
 
-/// For its first lease, a manager without a restart guard sends only scripts. From the second lease on it also sends `SET`.
+/// For its first lease, a manager without a restart guard sends only scripts, after the `INFO` of its dial.
+/// From the second lease on it also sends `SET`.
 pub async fn lease_needs_only_scripts<R: Adapter>() {
     for refusal in REFUSALS {
         let server = FakeRedis::refusing(Capabilities::OLD, refusal);
@@ -41,6 +42,7 @@ pub async fn lease_needs_only_scripts<R: Adapter>() {
         let mut calls = Vec::new();
         eventually::<R>("the lease is renewed", ms(60_000), || {
             calls.append(&mut server.calls());
+            calls.retain(|name| name != "INFO");
             calls.len() >= 3
         })
         .await;

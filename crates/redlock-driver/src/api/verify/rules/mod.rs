@@ -31,8 +31,12 @@ pub(super) fn check(
         failovers::check(node, config, &mut findings);
     }
 
-    for (name, server) in nodes.iter().flat_map(NodeFacts::servers) {
-        check_server(name, server, config, &mut findings);
+    let servers = nodes
+        .iter()
+        .flat_map(|node| node.servers().map(move |server| (node, server)));
+    for (node, (name, server)) in servers {
+        let follows_replicas = config.follows_replicas() && node.can_await_replicas;
+        check_server(name, server, config, follows_replicas, &mut findings);
 
         let may_lose_keys = server.eviction() != Eviction::Never || !forgets(server).is_empty();
         if fencing && may_lose_keys {
@@ -98,11 +102,13 @@ fn check_transport(node: &NodeFacts, tried: &Tried, config: &Config, findings: &
     }
 }
 
-/// Checks one server, without regard to the others.
+/// Checks one server, without regard to the others. `follows_replicas` says that one replica
+/// confirms each write, while there is one.
 fn check_server(
     name: &Arc<str>,
     server: &ServerFacts,
     config: &Config,
+    follows_replicas: bool,
     findings: &mut Vec<Finding>,
 ) {
     let mut add = |severity, kind| findings.push(Finding::at(name, severity, kind));
@@ -140,13 +146,17 @@ fn check_server(
     let replicas = server.replicas;
     let confirming = config.replicas();
     if server.role == Role::Primary && replicas > confirming.into() {
-        add(
-            Severity::Warning,
-            FindingKind::ForgetsOnFailover {
-                replicas,
-                confirming,
-            },
-        );
+        match (follows_replicas, server.wait_refusal.clone()) {
+            (true, None) => {}
+            (true, Some(cause)) => add(Severity::Warning, FindingKind::CannotConfirm { cause }),
+            (false, _) => {
+                let kind = FindingKind::ForgetsOnFailover {
+                    replicas,
+                    confirming,
+                };
+                add(Severity::Warning, kind);
+            }
+        }
     }
 
     if config.restart_guard().is_some()

@@ -19,7 +19,9 @@ use redlock_core::{Cause, Instant};
 use super::host_name::HostTrust;
 use crate::redis::codec::Capabilities;
 use crate::redis::rules::outbox::{LeaveReason, Outbox, Output};
-use crate::redis::rules::pipeline::{Batch, Entry, Liveness, Mode, Pipeline, PipelineOptions};
+use crate::redis::rules::pipeline::{
+    Batch, Entry, Liveness, Mode, Pipeline, PipelineOptions, ReplicaHistory,
+};
 use crate::request::{Request, RequestId};
 
 /// The open connections of a node.
@@ -33,6 +35,7 @@ pub(crate) struct ConnectionSet<S> {
     options: PipelineOptions,
     /// What the next connection assumes about its server.
     capabilities: Capabilities,
+    replica_history: ReplicaHistory,
     /// The generation of the connection that is current, or was so last.
     last_generation: u64,
     /// How many connections have been opened.
@@ -47,6 +50,7 @@ impl<S> ConnectionSet<S> {
             retired: Vec::new(),
             options,
             capabilities: Capabilities::default(),
+            replica_history: ReplicaHistory::default(),
             last_generation: 0,
             opened: 0,
         }
@@ -70,8 +74,22 @@ impl<S> ConnectionSet<S> {
         self.last_generation = self.opened;
 
         let capabilities = mem::take(&mut self.capabilities);
-        self.current = Some(Pipeline::new(self.opened, capabilities, mode, self.options));
+        let mut connection = Pipeline::new(self.opened, capabilities, mode, self.options);
+        connection.set_replica_history(mem::take(&mut self.replica_history));
+
+        self.current = Some(connection);
         self.opened
+    }
+
+    /// Sets whether the connections ask for `INFO`, and whether their server can evict keys.
+    pub(crate) fn set_survey(&mut self, has_info: bool, can_evict: bool) {
+        self.options.has_info = has_info;
+        self.options.can_evict = can_evict;
+
+        let options = self.options;
+        for connection in self.iter_mut() {
+            connection.set_options(options);
+        }
     }
 
     /// Takes out the current connection. The next one begins with what it knows of the server.
@@ -80,6 +98,8 @@ impl<S> ConnectionSet<S> {
         if *reason == LeaveReason::Stalled {
             connection.mark_untested();
         }
+
+        self.replica_history = connection.replica_history().clone();
 
         let is_silent = connection.liveness() == Liveness::Untested;
         self.capabilities = match reason {
@@ -248,6 +268,18 @@ impl<S> ConnectionSet<S> {
     pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry<S>> {
         let all = self.current.iter().chain(&self.retired);
         all.flat_map(Pipeline::entries)
+    }
+
+    /// Returns the writes that wait for a replica.
+    pub(crate) fn unconfirmed_entries(&self) -> impl Iterator<Item = &Entry<S>> {
+        let all = self.current.iter().chain(&self.retired);
+        all.flat_map(Pipeline::unconfirmed_entries)
+    }
+
+    /// Returns when the next of these fails.
+    pub(crate) fn next_unconfirmed_timeout(&self) -> Option<Instant> {
+        let all = self.current.iter().chain(&self.retired);
+        all.filter_map(Pipeline::next_unconfirmed_timeout).min()
     }
 
     /// Returns the requests on the connections that may still reply.

@@ -6,7 +6,8 @@ use std::time::Duration;
 use redlock_core::{Cause, CauseKind, Instant, Problem, Reply};
 
 use super::NodeMachine;
-use crate::redis::connect::RunReply;
+use crate::redis::connect::{Greeting, RunReply};
+use crate::redis::rules::info::InfoSupport;
 use crate::redis::rules::kind::NodeKind;
 use crate::redis::rules::outbox::{LeaveReason, Output};
 use crate::redis::rules::pipeline::{EndedTry, Entry};
@@ -20,6 +21,8 @@ impl<S> NodeMachine<S> {
     pub(crate) fn run_query_plan(&self) -> RunQueryPlan {
         match &self.restarts {
             Some(restarts) => restarts.plan(),
+            // Later connections ask behind their first write, which saves a round trip.
+            None if self.info == InfoSupport::Untried => RunQueryPlan::First,
             None => RunQueryPlan::Never,
         }
     }
@@ -27,13 +30,16 @@ impl<S> NodeMachine<S> {
     /// Returns a key that the user may access, for a query that needs one.
     pub(crate) fn any_key(&self) -> Option<Arc<str>> {
         let waiting = self.waiting.entries().front();
-        self.restarts.as_ref()?.any_key(waiting)
+        match &self.restarts {
+            Some(restarts) => restarts.any_key(waiting),
+            None => Some(Arc::clone(&waiting?.request.key)),
+        }
     }
 
     /// Returns a key with which a query can find out whether a shard's cluster is down.
     pub(crate) fn shard_key(&self) -> Option<Arc<str>> {
         let is_shard = matches!(self.kind, NodeKind::Shard(_));
-        self.any_key().filter(|_| is_shard)
+        if is_shard { self.any_key() } else { None }
     }
 
     /// Returns whether held leases must reach the server soon after a restart.
@@ -46,8 +52,21 @@ impl<S> NodeMachine<S> {
         self.dialer.on_querying();
     }
 
-    /// Takes what the server of a connection says about its run. For a new connection, this must
-    /// come before the first write.
+    /// Takes what the server of a new connection says about itself, before the first write.
+    pub(crate) fn on_greeting(&mut self, now: Instant, generation: u64, greeting: Greeting) {
+        let took = greeting.took;
+        if let Some(server) = greeting.server {
+            self.on_first_info(now, generation, took, server);
+        }
+
+        if self.restarts.is_some() {
+            self.on_run(now, generation, greeting.run);
+        } else {
+            self.repeat_delayed_calls(now, took);
+        }
+    }
+
+    /// Takes what the server of a connection says about its run.
     pub(crate) fn on_run(&mut self, now: Instant, generation: u64, reply: RunReply) {
         if !self.is_in_use(generation) {
             return;
@@ -56,7 +75,7 @@ impl<S> NodeMachine<S> {
         match &reply {
             RunReply::Known(report, _) => {
                 self.report_connected(now);
-                self.repeat_delayed_acquires(now, now.saturating_since(report.asked_at));
+                self.repeat_delayed_calls(now, now.saturating_since(report.asked_at));
             }
             RunReply::Unavailable { cause, .. } => self.report_down(now, cause.clone()),
             RunReply::Unsupported | RunReply::Closes => {}
@@ -120,9 +139,9 @@ impl<S> NodeMachine<S> {
         self.connections.is_current(generation) && !self.connections.has_kept(&self.host)
     }
 
-    /// Lets the calls begin again whose last attempt has waited for a query that `took` so long, and
-    /// lacks the time for its own round trip.
-    fn repeat_delayed_acquires(&mut self, now: Instant, took: Duration) {
+    /// Lets the calls begin again that have waited for a query that `took` so long, and lack the time
+    /// for their own round trip.
+    fn repeat_delayed_calls(&mut self, now: Instant, took: Duration) {
         let reply_at = now.saturating_add(took);
         let is_delayed = |request: &Request| {
             let is_last_attempt = request.further_timeouts == 0 && !request.is_repair;
@@ -130,7 +149,9 @@ impl<S> NodeMachine<S> {
             let is_after_slow_query = took > SLOW_QUERY && !request.is_repair;
 
             let lacks_time = request.deadline < reply_at;
-            request.needs_open_server() && lacks_time && (is_last_attempt || is_after_slow_query)
+            let is_lost_acquire =
+                request.needs_open_server() && (is_last_attempt || is_after_slow_query);
+            lacks_time && (is_lost_acquire || request.is_plain_call())
         };
         // The problem makes the call begin again. The rest is for a call that other nodes decide.
         let cause = Problem::Starting.cause();

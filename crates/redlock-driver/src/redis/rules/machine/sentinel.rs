@@ -81,8 +81,11 @@ impl<S> NodeMachine<S> {
     }
 
     /// Returns whether the sentinels have been busy with a failover, or may have been, at any time
-    /// within the last `span`.
+    /// within the last `span`. Replicas that are late count too, because one may have been promoted.
     pub(crate) fn had_failover(&self, now: Instant, span: Duration) -> bool {
+        if self.had_late_replicas(now, span) {
+            return true;
+        }
         let NodeKind::Sentinel(sentinel) = &self.kind else {
             return false;
         };
@@ -99,7 +102,7 @@ impl<S> NodeMachine<S> {
     pub(crate) fn asks_replicas(&self) -> bool {
         self.connections
             .current()
-            .is_some_and(Pipeline::awaits_confirmation)
+            .is_some_and(Pipeline::awaits_replicas)
     }
 
     /// Takes the result of a batch's confirmation query, if it had one. Then delivers the deferred

@@ -13,6 +13,7 @@ use super::batch::{CallResult, MAX_BATCH, UNEXPECTED};
 use super::confirmation::ReplicaConfirmation;
 use super::entry::Entry;
 use super::in_flight::SentBatch;
+use super::query::{Query, QueryReply};
 use super::{joined_scripts, replicas};
 use crate::redis::codec;
 use crate::redis::connect::Mark;
@@ -25,7 +26,9 @@ pub(crate) struct BatchReplies<S> {
     outcome: BatchOutcome,
     /// Why replicas have not confirmed its writes.
     unconfirmed: Option<Cause>,
-    /// Set if it ends with a confirmation query.
+    /// Set if it ends with a query, unless the connection has broken.
+    query: Option<Box<QueryReply>>,
+    /// Set if that is a confirmation query.
     confirmation: Option<ReplicaConfirmation>,
     /// False only if the server has lacked the restart guard's mark after the requests.
     is_marked: bool,
@@ -57,25 +60,28 @@ impl<S> BatchReplies<S> {
     ) -> Self {
         let mut outcome = BatchOutcome::new(result, batch.commands);
 
-        // A batch has its requests, the read of the mark, the `WAIT` and the confirmation query. It is
-        // read from its end.
+        // A batch has its requests, the read of the mark and the query. It is read from its end.
+        let mut query = None;
         let mut confirmation = None;
         let mut unconfirmed = None;
+        if let Some(sent) = &batch.query
+            && let Some(reply) = outcome.take_query_reply(sent.commands)
+        {
+            if sent.asks_confirmation && reply.wait.is_some() {
+                confirmation = Some(ReplicaConfirmation::new(&reply));
+            }
+            if let Some(required) = &reply.required {
+                unconfirmed = replicas::read_wait(required, replicas);
+            }
+            query = Some(reply);
+        }
+
         let mut is_marked = true;
-        if let BatchOutcome::Values(values) = &mut outcome {
-            if batch.asks_confirmation {
-                confirmation = Some(ReplicaConfirmation::read(values));
-            }
-            if batch.has_wait
-                && let Some(wait) = values.pop()
-            {
-                unconfirmed = replicas::read_wait(wait, replicas);
-            }
-            if batch.reads_mark
-                && let Some(mark) = values.pop()
-            {
-                is_marked = !Mark::is_missing_in(&codec::reply(mark));
-            }
+        if batch.reads_mark
+            && let BatchOutcome::Values(values) = &mut outcome
+            && let Some(mark) = values.pop()
+        {
+            is_marked = !Mark::is_missing_in(&codec::reply(mark));
         }
 
         Self {
@@ -83,6 +89,7 @@ impl<S> BatchReplies<S> {
             entries: batch.entries,
             outcome,
             unconfirmed,
+            query,
             confirmation,
             is_marked,
             took: now.saturating_since(batch.written_at),
@@ -105,6 +112,11 @@ impl<S> BatchReplies<S> {
     /// Returns whether the server may have had the restart guard's mark after the requests.
     pub(crate) const fn is_marked(&self) -> bool {
         self.is_marked
+    }
+
+    /// Takes out the reply to the query at the end of the batch.
+    pub(crate) const fn take_query_reply(&mut self) -> Option<Box<QueryReply>> {
+        self.query.take()
     }
 
     /// Takes out the result of the confirmation query, if the batch had one.
@@ -184,6 +196,15 @@ impl<S> BatchReplies<S> {
 }
 
 impl BatchOutcome {
+    #[inline(never)]
+    fn take_query_reply(&mut self, query: Query) -> Option<Box<QueryReply>> {
+        match self {
+            Self::Values(values) => Some(Box::new(QueryReply::read(query, values))),
+            Self::Error(_) | Self::Failed(_) => Some(Box::new(QueryReply::missing(query))),
+            Self::Broken(_) => None,
+        }
+    }
+
     /// Classifies the result of a call that has written this many commands.
     #[inline]
     fn new(result: CallResult, commands: usize) -> Self {

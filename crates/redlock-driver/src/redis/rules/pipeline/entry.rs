@@ -344,6 +344,10 @@ impl<S> EndedTry<S> {
         self.entry.sink = sink;
     }
 
+    pub(super) const fn take_sink(&mut self) -> Option<S> {
+        self.entry.sink.take()
+    }
+
     /// Drops the result, and returns the sink of the caller.
     pub(crate) fn into_sink(self) -> Option<S> {
         self.entry.sink

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use redlock_core::{Instant, Token};
 
 use super::entry::Entry;
+use super::query::{Query, Topics};
 use crate::request::RequestId;
 
 /// The batches in flight, in the order of their numbers, which is that of their writes.
@@ -12,6 +13,8 @@ pub(super) struct InFlightBatches<S> {
     batches: VecDeque<SentBatch<S>>,
     /// The number of requests in all batches.
     requests: usize,
+    /// The number of batches with a query.
+    queries: usize,
 }
 
 pub(super) struct SentBatch<S> {
@@ -19,15 +22,22 @@ pub(super) struct SentBatch<S> {
     pub(super) written_at: Instant,
     /// How many commands were written. Each has one reply.
     pub(super) commands: usize,
-    /// A `WAIT` for the setting `replicas` follows its requests.
-    pub(super) has_wait: bool,
     /// A read of the restart guard's mark follows its requests.
     pub(super) reads_mark: bool,
-    /// It ends with the `WAIT` and `ROLE` of a confirmation query.
-    pub(super) asks_confirmation: bool,
+    /// In a box, because most batches have none and are moved several times.
+    pub(super) query: Option<Box<SentQuery>>,
     /// The highest id of its requests.
     pub(super) last_id: Option<RequestId>,
     pub(super) entries: VecDeque<Entry<S>>,
+}
+
+/// The query at the end of a batch.
+pub(super) struct SentQuery {
+    pub(super) commands: Query,
+    /// It is a confirmation query too.
+    pub(super) asks_confirmation: bool,
+    /// No further request is written before its reply.
+    pub(super) holds_requests: bool,
 }
 
 impl<S> InFlightBatches<S> {
@@ -35,12 +45,14 @@ impl<S> InFlightBatches<S> {
         Self {
             batches: VecDeque::new(),
             requests: 0,
+            queries: 0,
         }
     }
 
     #[inline]
     pub(super) fn push(&mut self, batch: SentBatch<S>) {
         self.requests += batch.entries.len();
+        self.queries += usize::from(batch.query.is_some());
         self.batches.push_back(batch);
     }
 
@@ -52,6 +64,7 @@ impl<S> InFlightBatches<S> {
             .ok()?;
         let batch = self.batches.remove(index)?;
         self.requests -= batch.entries.len();
+        self.queries -= usize::from(batch.query.is_some());
         Some(batch)
     }
 
@@ -84,15 +97,40 @@ impl<S> InFlightBatches<S> {
         self.requests
     }
 
-    /// Returns whether a `WAIT` for the setting `replicas` has no reply.
+    /// Returns whether any query has no reply.
+    #[inline]
+    pub(super) const fn has_query(&self) -> bool {
+        self.queries > 0
+    }
+
+    /// Returns whether a `WAIT` has no reply.
+    #[inline]
     pub(super) fn has_wait(&self) -> bool {
-        self.batches.iter().any(|batch| batch.has_wait)
+        self.has_query() && self.queries().any(|query| query.commands.blocks())
+    }
+
+    /// Returns whether a question for the list of replicas has no reply.
+    pub(super) fn lists_replicas(&self) -> bool {
+        self.queries()
+            .any(|query| query.commands.asks(Topics::REPLICAS))
+    }
+
+    pub(super) fn holds_requests(&self) -> bool {
+        self.queries().any(|query| query.holds_requests)
     }
 
     /// Returns when the confirmation query was written that has no reply.
     pub(super) fn confirming_since(&self) -> Option<Instant> {
-        let batch = self.batches.iter().find(|batch| batch.asks_confirmation)?;
+        let is_confirmation = |query: &SentQuery| query.asks_confirmation;
+        let mut batches = self.batches.iter();
+        let batch = batches.find(|batch| batch.query.as_deref().is_some_and(is_confirmation))?;
         Some(batch.written_at)
+    }
+
+    fn queries(&self) -> impl Iterator<Item = &SentQuery> {
+        self.batches
+            .iter()
+            .filter_map(|batch| batch.query.as_deref())
     }
 
     pub(super) fn entries(&self) -> impl DoubleEndedIterator<Item = &Entry<S>> {

@@ -3,6 +3,7 @@
 //! - A *batch* is written together, and is *in flight* until its replies have come.
 //! - Requests are *joined* if one script carries several of them.
 //! - A *syntax* is one way to write a request. If the server rejects it, the next one is tried.
+//! - A *query* follows the requests of a batch, and asks the server about its replicas or memory.
 //! - A *retired* connection takes no new requests, and stays open for its missing replies.
 //! - A *user's connection* is one that the application has passed in. It may lead to several
 //!   servers, so each request is a batch of its own, and replies can come in any order.
@@ -14,19 +15,32 @@ mod entry;
 mod in_flight;
 mod joined_deletes;
 mod joined_scripts;
+mod query;
+mod replica_watch;
 mod replicas;
+mod survey;
+mod unconfirmed;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
+use std::time::Duration;
 
 use redlock_core::{Cause, Fault, Instant, Reply, Token};
 
 use self::batch::BatchSize;
 pub(crate) use self::batch::{Batch, BatchId, CallResult, MAX_BATCH, Mode};
 pub(crate) use self::batch_replies::BatchReplies;
-pub(crate) use self::confirmation::{ConfirmationQuery, ReplicaConfirmation};
+pub(crate) use self::confirmation::ReplicaConfirmation;
 pub(crate) use self::entry::{Delivery, EndedTry, Entry, Repeat};
-use self::in_flight::{InFlightBatches, SentBatch};
+use self::in_flight::{InFlightBatches, SentBatch, SentQuery};
+use self::query::Query;
+pub(crate) use self::query::{QueryReply, Topics, Wait};
+use self::replica_watch::ReplicaWatch;
+pub(crate) use self::replica_watch::{
+    Findings, PromotionOrder, ReplicaEvent, ReplicaHistory, Supervisor,
+};
+use self::survey::Survey;
+use self::unconfirmed::{SettledWrite, UnconfirmedWrites};
 use crate::redis::codec::{self, Capabilities, Next};
 use crate::redis::connect::Mark;
 use crate::request::{Request, RequestId, Role};
@@ -41,8 +55,7 @@ use crate::request::{Request, RequestId, Role};
 /// batch is used again. Without these two, 64 callers on five nodes get 9 % fewer leases.
 pub(crate) struct Pipeline<S> {
     generation: u64,
-    /// How many replicas must confirm a write.
-    replicas: u32,
+    options: PipelineOptions,
     mode: Mode,
     liveness: Liveness,
     /// When the server has last replied on this connection.
@@ -60,8 +73,11 @@ pub(crate) struct Pipeline<S> {
     /// Once the connection is retired: the tokens of its unanswered acquires.
     acquiring: BTreeSet<Token>,
 
-    /// The confirmation query at the end of the next batch, which may have no requests.
-    planned_confirmation: Option<ConfirmationQuery>,
+    survey: Survey,
+    replica_watch: ReplicaWatch,
+    unconfirmed: UnconfirmedWrites<S>,
+    /// Set if the next batch has a query, even if it has no requests.
+    planned: Option<PlannedQuery>,
     /// An empty list for the requests of the next batch.
     spare: VecDeque<Entry<S>>,
     size: BatchSize,
@@ -78,7 +94,45 @@ pub(crate) struct Pipeline<S> {
 pub(crate) struct PipelineOptions {
     /// How many replicas must confirm a write.
     pub(crate) replicas: u32,
-    pub(crate) is_cluster: bool,
+    /// Whether one replica confirms a write, while the server has one online.
+    pub(crate) follows_replicas: bool,
+    pub(crate) deployment: Deployment,
+    /// Whether the server is asked for `INFO`.
+    pub(crate) has_info: bool,
+    /// Whether the server can evict keys, and must not grant anything while it does.
+    pub(crate) can_evict: bool,
+}
+
+/// What the server of a connection is a part of.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Deployment {
+    #[default]
+    Standalone,
+    Sentinel,
+    Cluster,
+}
+
+impl PipelineOptions {
+    /// Returns the command that lists the replicas. Each user of Sentinel may send `ROLE`, but only
+    /// `INFO` says for how long a replica has been silent.
+    const fn replica_list(self) -> Topics {
+        match self.deployment {
+            Deployment::Sentinel => Topics::ROLE,
+            Deployment::Standalone | Deployment::Cluster => Topics::REPLICATION,
+        }
+    }
+
+    /// Returns the periodic questions.
+    fn survey_topics(self) -> Topics {
+        let mut topics = Topics::NONE;
+        if self.has_info {
+            topics = topics | Topics::INFO;
+        }
+        if self.follows_replicas && self.deployment == Deployment::Sentinel {
+            topics = topics | Topics::ROLE;
+        }
+        topics
+    }
 }
 
 /// Whether a connection still leads to its server.
@@ -91,6 +145,14 @@ pub(crate) enum Liveness {
     Stale,
 }
 
+/// What the node has asked for behind the next batch.
+#[derive(Default)]
+struct PlannedQuery {
+    commands: Query,
+    /// The `WAIT` of a confirmation query.
+    confirmation: Option<Wait>,
+}
+
 struct RejectedRelease {
     id: RequestId,
     request: Request,
@@ -99,7 +161,7 @@ struct RejectedRelease {
 /// Writing.
 impl<S> Pipeline<S> {
     /// Makes the pipeline of a new connection, whose number at its node is `generation`.
-    pub(crate) const fn new(
+    pub(crate) fn new(
         generation: u64,
         capabilities: Capabilities,
         mode: Mode,
@@ -107,19 +169,22 @@ impl<S> Pipeline<S> {
     ) -> Self {
         Self {
             generation,
-            replicas: options.replicas,
+            options,
             mode,
             liveness: Liveness::Alive,
             replied_at: None,
             capabilities,
             // On a cluster, the keys of a script must share a slot.
-            may_join_deletes: !options.is_cluster,
+            may_join_deletes: options.deployment != Deployment::Cluster,
             mark: None,
             unwritten: VecDeque::new(),
             in_flight: InFlightBatches::new(),
             rejected_releases: Vec::new(),
             acquiring: BTreeSet::new(),
-            planned_confirmation: None,
+            survey: Survey::new(options.survey_topics(), options.can_evict),
+            replica_watch: ReplicaWatch::new(options.replica_list()),
+            unconfirmed: UnconfirmedWrites::new(),
+            planned: None,
             spare: VecDeque::new(),
             size: BatchSize::new(),
             last_batch: 0,
@@ -138,29 +203,41 @@ impl<S> Pipeline<S> {
     }
 
     /// Ends the next batch with this confirmation query.
-    pub(crate) const fn plan_confirmation(&mut self, query: ConfirmationQuery) {
-        self.planned_confirmation = Some(query);
+    pub(crate) fn plan_confirmation(&mut self, wait: Wait) {
+        self.planned.get_or_insert_default().confirmation = Some(wait);
+    }
+
+    /// Lets the next batch read the memory of the server, and later requests wait for that.
+    pub(crate) fn plan_memory_query(&mut self) {
+        self.planned
+            .get_or_insert_default()
+            .commands
+            .ask(Topics::EVICTION);
     }
 
     /// Returns whether there is a batch to write, if `waiting` requests of the node may join it.
     pub(crate) fn can_write(&self, waiting: usize) -> bool {
-        let has_commands =
-            waiting > 0 || !self.unwritten.is_empty() || self.planned_confirmation.is_some();
+        let has_commands = waiting > 0 || !self.unwritten.is_empty() || self.planned.is_some();
         has_commands && !self.is_writing && self.has_room(waiting)
     }
 
     /// Returns whether another batch may be in flight.
     fn has_room(&self, waiting: usize) -> bool {
         match self.mode {
-            // A `WAIT` blocks its connection, so the timeouts of several would add up.
-            Mode::Batches if self.replicas > 0 && self.in_flight.has_wait() => false,
-            // Requests wait for the end of a confirmation query and share the next, unless they
-            // fill a batch.
-            Mode::Batches if waiting < MAX_BATCH && self.awaits_confirmation() => false,
+            Mode::Batches if self.in_flight.has_query() && self.waits_for_query(waiting) => false,
             Mode::Batches => self.in_flight.count_batches() < MAX_BATCHES_IN_FLIGHT,
             Mode::OneUntilReply => self.in_flight.is_empty(),
             Mode::Singly | Mode::Retired => true,
         }
+    }
+
+    /// Returns whether so many requests wait for the reply to a query in flight.
+    #[inline(never)]
+    fn waits_for_query(&self, waiting: usize) -> bool {
+        // A `WAIT` blocks its connection, so requests wait for its end and share the next one. A
+        // full batch goes on, unless it needs a `WAIT` of its own, whose timeout would add to that.
+        let may_pass_wait = waiting >= MAX_BATCH && self.options.replicas == 0;
+        self.in_flight.holds_requests() || (self.awaits_replicas() && !may_pass_wait)
     }
 
     /// Returns whether nothing is in flight, and no further request is expected.
@@ -186,8 +263,14 @@ impl<S> Pipeline<S> {
             entry.shorten_delayed_release(now);
         }
 
-        // The requests come first, then the commands that ask for the mark and the replicas.
         let requests = entries.make_contiguous();
+        let query = if self.may_have_query(now) {
+            self.take_query(now, requests)
+        } else {
+            None
+        };
+
+        // The requests come first, then the read of the mark, then the query.
         let mut commands =
             joined_deletes::pack(requests, &mut self.capabilities, self.may_join_deletes);
         let mut reads_mark = false;
@@ -195,13 +278,8 @@ impl<S> Pipeline<S> {
             mark.pack_read(&mut commands);
             reads_mark = true;
         }
-        let wait_timeout = replicas::wait_timeout(now, requests, self.replicas);
-        if let Some(timeout) = wait_timeout {
-            replicas::pack_wait(self.replicas, timeout, &mut commands);
-        }
-        let query = self.planned_confirmation.take();
-        if let Some(query) = query {
-            query.pack(&mut commands);
+        if let Some(query) = &query {
+            query.commands.pack(&mut commands);
         }
 
         // Only three requests show that several callers are active: two may be the release of a
@@ -220,12 +298,66 @@ impl<S> Pipeline<S> {
             written_at: now,
             commands: commands.len(),
             reads_mark,
-            has_wait: wait_timeout.is_some(),
-            asks_confirmation: query.is_some(),
+            query,
             last_id: entries.iter().map(|entry| entry.id).max(),
             entries,
         });
         Some(Batch { id, commands })
+    }
+
+    #[inline]
+    fn may_have_query(&self, now: Instant) -> bool {
+        let may_need_replicas = self.options.replicas > 0 || self.replica_watch.is_confirming();
+        self.planned.is_some() || may_need_replicas || self.survey.may_ask(now)
+    }
+
+    /// Returns the query behind these requests, if they have one.
+    #[inline(never)]
+    fn take_query(&mut self, now: Instant, requests: &mut [Entry<S>]) -> Option<Box<SentQuery>> {
+        let planned = self.planned.take().unwrap_or_default();
+        let mut query = planned.commands;
+
+        if let Some(wait) = planned.confirmation {
+            query.add_wait(wait);
+            query.ask(Topics::ROLE);
+        }
+        if let Some(timeout) = replicas::wait_timeout(now, requests, self.options.replicas) {
+            let replicas = self.options.replicas as usize;
+            query.require(Wait { replicas, timeout });
+        }
+
+        if requests.iter().any(replicas::is_awaited_write) {
+            self.ask_behind_writes(now, requests, &mut query);
+        }
+
+        if query.is_empty() {
+            return None;
+        }
+        Some(Box::new(SentQuery {
+            commands: query,
+            asks_confirmation: planned.confirmation.is_some(),
+            holds_requests: planned.commands.asks(Topics::EVICTION),
+        }))
+    }
+
+    /// Adds the questions to a query by whose answers the writes of its batch are judged.
+    fn ask_behind_writes(&mut self, now: Instant, requests: &mut [Entry<S>], query: &mut Query) {
+        let has_grant = requests.iter().any(|entry| entry.request.is_grant());
+        self.survey.ask_behind_writes(now, has_grant, query);
+
+        if !self.replica_watch.is_confirming() {
+            return;
+        }
+        for entry in requests.iter_mut() {
+            entry.request.demand_write();
+        }
+
+        // The timeouts of several `WAIT`s would add up. And an idle connection is given up if its
+        // first batch takes long.
+        let may_block = !self.awaits_replicas() && self.liveness != Liveness::Untested;
+        let time_left = least_time_left(now, requests.iter());
+        self.replica_watch
+            .ask_behind_writes(time_left, may_block, query);
     }
 
     /// Takes out the requests of the next batch: those of this connection, then those of the node.
@@ -270,7 +402,7 @@ impl<S> Pipeline<S> {
         result: CallResult,
     ) -> Option<BatchReplies<S>> {
         let batch = self.in_flight.remove(number)?;
-        let replies = BatchReplies::new(now, batch, result, self.replicas);
+        let replies = BatchReplies::new(now, batch, result, self.options.replicas);
 
         if replies.has_server_replied() {
             self.on_server_reply(now);
@@ -315,7 +447,7 @@ impl<S> Pipeline<S> {
             };
 
             // A write that too few replicas have confirmed becomes a fault.
-            if self.replicas > 0 {
+            if self.options.replicas > 0 {
                 result = result.and_then(|it| replicas::confirm(&entry, it, batch.unconfirmed()));
             }
             self.forget(entry.id, entry.request.token_of(Role::Acquire));
@@ -443,10 +575,131 @@ impl<S> Pipeline<S> {
     }
 }
 
+/// What the server says about itself, and the writes that wait for a replica.
+impl<S> Pipeline<S> {
+    /// Takes what the node has learned about its server.
+    pub(crate) fn set_options(&mut self, options: PipelineOptions) {
+        self.options = options;
+        self.survey
+            .update(options.survey_topics(), options.can_evict);
+    }
+
+    /// Notes that the dial has asked the periodic questions.
+    pub(crate) fn on_surveyed(&mut self, now: Instant) {
+        self.survey.on_asked(now);
+        self.hurry_if_ruled_out(now);
+    }
+
+    pub(crate) const fn replica_history(&self) -> &ReplicaHistory {
+        self.replica_watch.history()
+    }
+
+    pub(crate) fn set_replica_history(&mut self, history: ReplicaHistory) {
+        self.replica_watch.continue_from(history);
+    }
+
+    /// Takes the reply to the query of the batch with this number, which has taken this time.
+    pub(crate) fn on_query_reply(
+        &mut self,
+        now: Instant,
+        batch: (u64, Duration),
+        reply: &QueryReply,
+        supervisor: Supervisor<'_>,
+    ) -> Findings {
+        if !self.options.follows_replicas {
+            return Findings::default();
+        }
+
+        let findings = self.replica_watch.on_reply(now, batch, reply, supervisor);
+        if reply.server.replication.is_some() {
+            self.hurry_if_ruled_out(now);
+        }
+        findings
+    }
+
+    fn hurry_if_ruled_out(&mut self, now: Instant) {
+        if self.replica_history().is_ruled_out() {
+            self.survey.hurry(now);
+        }
+    }
+
+    /// Returns whether a replica must confirm the writes of this connection.
+    #[inline]
+    pub(crate) const fn is_confirming(&self) -> bool {
+        self.replica_watch.is_confirming()
+    }
+
+    /// Keeps a write of this batch if it lacks the confirmation of a replica. Returns any other.
+    #[inline]
+    pub(crate) fn defer_if_unconfirmed(
+        &mut self,
+        now: Instant,
+        batch: &BatchReplies<S>,
+        ended: EndedTry<S>,
+    ) -> Option<EndedTry<S>> {
+        let number = batch.number();
+        if !self.replica_watch.is_unconfirmed(number) || !replicas::is_executed_write(&ended) {
+            return Some(ended);
+        }
+
+        let written_at = now.saturating_sub(batch.took());
+        self.replica_watch.on_deferred(written_at);
+        self.unconfirmed.push(now, number, written_at, ended);
+        None
+    }
+
+    /// Takes out the deferred writes that wait no longer, and plans a query for the others.
+    pub(crate) fn review_unconfirmed(
+        &mut self,
+        now: Instant,
+        findings: &Findings,
+    ) -> Vec<SettledWrite<S>> {
+        if self.unconfirmed.is_empty() {
+            return Vec::new();
+        }
+        let settled = self
+            .unconfirmed
+            .take_settled(now, &mut self.replica_watch, findings);
+
+        // The reply to a query in flight leads to the next review.
+        let has_offset = self.unconfirmed.has_offset();
+        let is_asked = self.awaits_replicas() || (!has_offset && self.in_flight.lists_replicas());
+        if !self.unconfirmed.is_empty() && !is_asked {
+            let time_left = least_time_left(now, self.unconfirmed.entries());
+            let query = &mut self.planned.get_or_insert_default().commands;
+            self.replica_watch
+                .ask_for_deferred(time_left, has_offset, query);
+
+            if self.options.deployment == Deployment::Cluster && self.replica_watch.are_late() {
+                query.ask(Topics::SLOTS);
+            }
+        }
+        settled
+    }
+
+    /// Returns whether the replicas have missed a `WAIT`, and have not been prompt since.
+    pub(crate) fn has_late_replicas(&self) -> bool {
+        self.replica_watch.are_late()
+    }
+
+    pub(crate) fn unconfirmed_entries(&self) -> impl Iterator<Item = &Entry<S>> {
+        self.unconfirmed.entries()
+    }
+
+    /// Returns when the next deferred write fails.
+    pub(crate) fn next_unconfirmed_timeout(&self) -> Option<Instant> {
+        self.unconfirmed.next_timeout()
+    }
+}
+
 /// Requests that end without a reply.
 impl<S> Pipeline<S> {
     /// Takes the sink out of a request that its caller does not wait for any more.
     pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
+        if let Some(sink) = self.unconfirmed.cancel(id) {
+            return Some(sink);
+        }
+
         let entry = self
             .in_flight
             .entries_from(id)
@@ -481,7 +734,10 @@ impl<S> Pipeline<S> {
 
         let written = self.in_flight.into_entries().map(unknown);
         let unwritten = self.unwritten.into_iter().map(not_executed);
-        written.chain(unwritten)
+        self.unconfirmed
+            .fail_all(cause)
+            .chain(written)
+            .chain(unwritten)
     }
 
     /// Fails the attempts on an untested connection for their callers, if `fails` is true for them.
@@ -563,9 +819,10 @@ impl<S> Pipeline<S> {
         Some(self.replied_at.map_or(written_at, |at| at.max(written_at)))
     }
 
-    /// Returns whether a confirmation query has been written, and has no reply.
-    pub(crate) fn awaits_confirmation(&self) -> bool {
-        self.confirming_since().is_some()
+    /// Returns whether a `WAIT` has been written, and has no reply.
+    #[inline]
+    pub(crate) fn awaits_replicas(&self) -> bool {
+        self.in_flight.has_wait()
     }
 
     /// Returns when the confirmation query was written that has no reply.
@@ -573,9 +830,9 @@ impl<S> Pipeline<S> {
         self.in_flight.confirming_since()
     }
 
-    /// Counts the unanswered requests.
+    /// Counts the unanswered requests, and the deferred writes.
     pub(crate) fn len(&self) -> usize {
-        self.in_flight.count_requests() + self.unwritten.len()
+        self.in_flight.count_requests() + self.unwritten.len() + self.unconfirmed.len()
     }
 
     pub(crate) fn entries(&self) -> impl DoubleEndedIterator<Item = &Entry<S>> {
@@ -598,7 +855,8 @@ impl<S> Pipeline<S> {
 
     /// Returns whether neither a caller nor the node waits for a reply.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.entries().rev().any(Entry::is_wanted) && !self.awaits_release()
+        let is_awaited = self.entries().rev().any(Entry::is_wanted) || !self.unconfirmed.is_empty();
+        !is_awaited && !self.awaits_release()
     }
 
     /// Returns whether the connection stays open for the release of an acquire that
@@ -607,6 +865,15 @@ impl<S> Pipeline<S> {
         let may_set_key = |it: &Entry<S>| it.request.role == Role::Acquire && it.timeout.is_some();
         self.liveness == Liveness::Stale && self.entries().any(may_set_key)
     }
+}
+
+/// Returns the time until the first of these requests has its timeout.
+fn least_time_left<'a, S: 'a>(
+    now: Instant,
+    entries: impl Iterator<Item = &'a Entry<S>>,
+) -> Duration {
+    let first = entries.filter_map(|entry| entry.timeout).min();
+    first.map_or(Duration::ZERO, |at| at.saturating_since(now))
 }
 
 /// While this many batches are in flight, new requests wait, and so make larger batches.

@@ -1,15 +1,13 @@
-//! Lets replicas confirm the writes of a batch, with one `WAIT` behind it.
+//! Says which writes replicas confirm, and applies the setting `replicas` to a batch.
 //!
 //! `WAIT` covers what its own connection has written. So it is in the same batch, and a request
 //! that is sent again gets another one.
 
 use std::time::Duration;
 
-use redis::Value;
 use redlock_core::{Cause, CauseKind, Fault, Instant, Reply};
 
-use super::entry::Entry;
-use crate::redis::codec::{self, PackedPipeline};
+use super::entry::{EndedTry, Entry};
 use crate::request::{Request, Role};
 
 /// Returns whether replicas must confirm a request. The delete of a lease needs none: if it is
@@ -20,6 +18,20 @@ fn is_replicated(request: &Request) -> bool {
         Role::Release if request.delayed().is_some() || request.is_script() => true,
         Role::Release | Role::Other => request.description.is_replicated,
     }
+}
+
+/// Returns whether replicas must confirm a request for its caller.
+#[inline]
+pub(super) fn is_awaited_write<S>(entry: &Entry<S>) -> bool {
+    entry.sink.is_some() && is_replicated(&entry.request)
+}
+
+/// Returns whether this is the yes to such a request. A restore needs no replica, because it does
+/// not prolong its lease.
+pub(super) fn is_executed_write<S>(ended: &EndedTry<S>) -> bool {
+    let entry = ended.entry();
+    let is_yes = matches!(ended.reply(), Ok(reply) if !is_refusal(&entry.request, reply));
+    is_yes && is_awaited_write(entry) && !entry.request.is_restore()
 }
 
 /// Returns the timeout of the `WAIT` behind a batch, or `None` if no caller needs one.
@@ -33,7 +45,7 @@ pub(super) fn wait_timeout<S>(now: Instant, batch: &[Entry<S>], replicas: u32) -
     // the others. `WAIT` returns as soon as the replicas have confirmed.
     let latest = batch
         .iter()
-        .filter(|entry| entry.sink.is_some() && is_replicated(&entry.request))
+        .filter(|entry| is_awaited_write(entry))
         // A timeout is cleared when it has passed.
         .map(|entry| entry.timeout.unwrap_or(now))
         .max()?;
@@ -43,19 +55,10 @@ pub(super) fn wait_timeout<S>(now: Instant, batch: &[Entry<S>], replicas: u32) -
     Some(latest.saturating_since(now) / 3)
 }
 
-/// Appends `WAIT`.
-pub(super) fn pack_wait(replicas: u32, timeout: Duration, out: &mut PackedPipeline) {
-    let replicas = replicas.to_string();
-    // Zero would mean no limit.
-    let millis = timeout.as_millis().clamp(1, i32::MAX as u128).to_string();
-
-    out.push([b"WAIT", replicas.as_bytes(), millis.as_bytes()], 0);
-}
-
 /// Reads the reply to `WAIT`. Returns why the batch is not confirmed.
-pub(super) fn read_wait(value: Value, replicas: u32) -> Option<Cause> {
-    let detail = match codec::reply(value) {
-        Reply::Int(count) if count >= replicas.into() => return None,
+pub(super) fn read_wait(reply: &Reply, replicas: u32) -> Option<Cause> {
+    let detail = match reply {
+        Reply::Int(count) if *count >= replicas.into() => return None,
         Reply::Int(count) => format!("{count} of {replicas} have answered in time"),
         Reply::Error(error) => format!("WAIT has failed: {} {}", error.code(), error.message()),
         _ => "the reply to WAIT is not a number".to_owned(),

@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 
+use redis::Value;
 use redlock_core::ServerError;
 
 use super::*;
-use crate::redis::codec::Capabilities;
-use crate::redis::rules::pipeline::{CallResult, Mode, Pipeline, PipelineOptions};
+use crate::redis::codec::{self, Capabilities};
+use crate::redis::rules::pipeline::{CallResult, Mode, Pipeline, PipelineOptions, Wait};
 use crate::redis::rules::testing::{at, entry};
 use crate::redis::testing::{delayed_release, delete, extend, fenced, packed_words, set};
 use crate::request::{Description, SendOptions};
@@ -46,7 +47,7 @@ fn timing_out_at(millis: u64, request: Request) -> Entry<()> {
 fn connection(generation: u64) -> Pipeline<()> {
     let options = PipelineOptions {
         replicas: REPLICAS,
-        is_cluster: false,
+        ..PipelineOptions::default()
     };
     Pipeline::new(generation, Capabilities::default(), Mode::Batches, options)
 }
@@ -195,7 +196,11 @@ fn wait_always_has_a_timeout_that_the_server_accepts() {
         (Duration::from_millis(200), "200"),
         (Duration::MAX, "2147483647"),
     ] {
-        let words = packed_words(|out| pack_wait(REPLICAS, timeout, out));
+        let wait = Wait {
+            replicas: 2,
+            timeout,
+        };
+        let words = packed_words(|out| wait.pack(out));
         assert_eq!(words, ["WAIT", "2", millis]);
     }
 }
@@ -208,7 +213,7 @@ fn wait_that_fails_confirms_nothing_and_says_why() {
         (error, "NOPERM not for this user"),
         (Value::Okay, "not a number"),
     ] {
-        let cause = read_wait(value, REPLICAS).unwrap();
+        let cause = read_wait(&codec::reply(value), REPLICAS).unwrap();
         assert_eq!(cause.kind(), CauseKind::NotReplicated);
         assert!(cause.to_string().contains(reason), "{cause}");
     }

@@ -2,7 +2,7 @@
 //!
 //! A reply *counts* if the reports of all sentinels *cover* it (see [`coverage`]), or if all
 //! *candidates*, the replicas that a sentinel could promote, confirm it. Other replicas are *left
-//! out*. Replicas are asked only while a sentinel is missing or late, by a [`ConfirmationQuery`].
+//! out*. Replicas are asked only while a sentinel is missing or late, by a *confirmation query*.
 //! At a periodic *review*, deferred replies near their deadline fail, and the node repeats the
 //! confirmation queries for the others.
 //!
@@ -29,7 +29,7 @@ use self::wait_timeout::wait_timeout;
 use super::View;
 use super::replicas::{Candidates, Write, WriteKind};
 use crate::redis::rules::pipeline::{
-    BatchId, ConfirmationQuery, EndedTry, Entry, Liveness, Pipeline, ReplicaConfirmation,
+    BatchId, EndedTry, Entry, Liveness, Pipeline, ReplicaConfirmation, Wait,
 };
 use crate::request::RequestId;
 
@@ -202,7 +202,7 @@ impl<S> Evidence<S> {
         scope: ConfirmationScope,
         connection: &'a Pipeline<S>,
         waiting: impl Iterator<Item = &'a Entry<S>>,
-    ) -> Option<ConfirmationQuery> {
+    ) -> Option<Wait> {
         let candidates = view.candidates()?;
         let generation = connection.generation();
         let asks_replicas = self.coverage.is_sentinel_late(now, view)
@@ -212,7 +212,7 @@ impl<S> Evidence<S> {
         }
 
         // A `WAIT` blocks its connection, so the timeouts of several would add up.
-        if connection.awaits_confirmation() {
+        if connection.awaits_replicas() {
             return None;
         }
 
@@ -239,7 +239,7 @@ impl<S> Evidence<S> {
             }
         };
 
-        Some(ConfirmationQuery {
+        Some(Wait {
             replicas: self.replicas_to_await(candidates),
             timeout,
         })

@@ -19,6 +19,7 @@ use redlock_core::{Cause, CauseKind, Instant, Problem};
 
 use self::replicas::{Candidates, ListedReplica};
 use crate::redis::codec::address_name;
+use crate::redis::rules::pipeline::{PromotionOrder, Supervisor};
 
 /// The reply of a sentinel to a [`Query`].
 #[derive(Clone, Debug)]
@@ -201,6 +202,29 @@ impl View {
         } else {
             None
         }
+    }
+}
+
+impl KnownReplicas {
+    /// Returns who says which replica would be promoted first.
+    pub(crate) fn supervisor(&self) -> Supervisor<'_> {
+        match self {
+            Self::Unknown | Self::Listed(_) => Supervisor::Sentinels(self),
+            Self::Forbidden => Supervisor::Unknown,
+        }
+    }
+}
+
+impl PromotionOrder for KnownReplicas {
+    fn rank(&self, address: &Arc<str>) -> Option<u32> {
+        match self {
+            Self::Listed(candidates) => candidates.rank(address),
+            Self::Unknown | Self::Forbidden => Some(0),
+        }
+    }
+
+    fn are_all_first(&self) -> bool {
+        matches!(self, Self::Listed(candidates) if candidates.are_all_first())
     }
 }
 

@@ -47,6 +47,8 @@ pub(crate) struct SentinelMachine {
     replica_rule: ReplicaRule,
     /// The last view has left out a replica.
     leaves_out_replica: bool,
+    /// When a write has last waited for replicas that are late.
+    late_replicas_at: Option<Instant>,
     /// How long the last connection took to open, without a login that was refused.
     open_time: Option<Duration>,
     /// From when the first verdict waits for no more reports.
@@ -85,6 +87,7 @@ impl SentinelMachine {
             roster: Roster::new(names),
             replica_rule: ReplicaRule::default(),
             leaves_out_replica: false,
+            late_replicas_at: None,
             open_time: None,
             decide_at: None,
             in_use: None,
@@ -118,7 +121,7 @@ impl SentinelMachine {
         match self.roster.get(key) {
             Some(sentinel) => Query {
                 peers: query_plan::peer_query(now, &self.roster, sentinel),
-                has_replicas: query_plan::needs_replicas(now, sentinel, self.list_demand()),
+                has_replicas: query_plan::needs_replicas(now, sentinel, self.list_demand(now)),
             },
             None => Query::ALL,
         }
@@ -181,6 +184,11 @@ impl SentinelMachine {
     /// Notes that the primary has this replica online.
     pub(crate) fn on_replica_online(&mut self, name: &str) {
         self.replica_rule.on_online(name);
+    }
+
+    /// Notes that writes wait for late replicas, until the sentinels rule these out.
+    pub(crate) const fn on_late_replicas(&mut self, now: Instant) {
+        self.late_replicas_at = Some(now);
     }
 
     /// Plans the queries for a reply of the primary that was read at this time, or is expected
@@ -346,11 +354,12 @@ impl SentinelMachine {
             .find(|other| 2 * self.votes(other) > self.roster.known())
     }
 
-    fn list_demand(&self) -> ListDemand {
+    fn list_demand(&self, now: Instant) -> ListDemand {
         let all_reply = self.is_complete() && !self.roster.has_pending();
+        let has_late_replicas = self.late_replicas_at.is_some_and(|at| is_recent(now, at));
         ListDemand {
             are_all_prompt: all_reply && query_plan::have_similar_round_trips(&self.roster),
-            leaves_out_replica: self.leaves_out_replica,
+            leaves_out_replica: self.leaves_out_replica || has_late_replicas,
         }
     }
 }

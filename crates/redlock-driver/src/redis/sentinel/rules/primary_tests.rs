@@ -294,7 +294,7 @@ impl Knows {
         let replica = |host| ListedReplica {
             name: format!("{host}:1").into(),
             run_id: Some(format!("id of {host}").into()),
-            has_priority_0: false,
+            priority: 100,
             contact: Contact::Silent,
             link: Link::Unknown,
         };
@@ -912,7 +912,7 @@ fn healthy_replica() -> ListedReplica {
     ListedReplica {
         name: "r:1".into(),
         run_id: Some("r".into()),
-        has_priority_0: false,
+        priority: 100,
         contact: Contact::Replies,
         link: Link::Unknown,
     }
@@ -956,7 +956,7 @@ fn replicas_are_listed_more_often_while_a_sentinel_is_late_or_a_replica_is_unfit
         ..healthy_replica()
     };
     let never_promoted = ListedReplica {
-        has_priority_0: true,
+        priority: 0,
         ..healthy_replica()
     };
 

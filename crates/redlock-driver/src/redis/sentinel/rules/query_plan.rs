@@ -18,7 +18,7 @@ use super::schedule::REPLY_MARGIN;
 pub(super) struct ListDemand {
     /// All sentinels reply at about the same speed, so replicas need not confirm any write.
     pub(super) are_all_prompt: bool,
-    /// A replica is left out of the confirmations.
+    /// A replica is left out of the confirmations, or writes wait for that.
     pub(super) leaves_out_replica: bool,
 }
 

@@ -92,6 +92,7 @@ impl ReplicaRule {
             let non_grant_votes = reports.votes(&names, WriteKind::NonGrant);
             let candidate = CandidateReplica {
                 confirms_with_priority_0: reports.confirms_with_priority_0(&names),
+                priority: reports.priority(&names),
                 names,
                 grants: reports.count(&grant_votes),
                 non_grants: reports.count(&non_grant_votes),
@@ -227,6 +228,16 @@ impl Reports<'_> {
         replicas
             .filter(|replica| names.contains(&replica.name))
             .any(|replica| replica.confirms_with_priority_0(|it| self.is_other_server(it)))
+    }
+
+    /// Returns the priority of the replica with these names in the latest list that has it.
+    fn priority(&self, names: &[Arc<str>]) -> u32 {
+        let priority_in = |list: &SentinelList<'_>| {
+            let replica = list.replicas.iter().find(|it| names.contains(&it.name))?;
+            Some((list.asked_at, replica.priority))
+        };
+        let latest = self.all.iter().filter_map(priority_in).max();
+        latest.map_or(0, |(_, priority)| priority)
     }
 
     /// Returns whether a replica that follows this address surely does not follow the primary.

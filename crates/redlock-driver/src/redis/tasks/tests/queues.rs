@@ -1,17 +1,18 @@
 //! What the scripts of a queue need of a node, beyond what leases need.
 
-use redlock_core::{Config, Token, Ttl};
+use redlock_core::{Token, Ttl};
 
 use super::*;
 use crate::api::manager::Manager;
 use crate::api::queue::{ClaimCall, ClaimScripts, LuaScript, QueueScript, ScriptRunner};
 use crate::node::{IntoNode, Node};
 use crate::redis::socket::Connect as _;
+use crate::redis::testing::unguarded;
 
 static SCRIPT: LuaScript = LuaScript::new(QueueScript::Counts, "return 1", |_| Ok(Reply::Int(1)));
 
 fn runner(server: &FakeServer, node: impl IntoNode<FakeServer>) -> ScriptRunner<FakeServer> {
-    Manager::single_on(server.clone(), node, Config::default())
+    Manager::single_on(server.clone(), node, unguarded().build().unwrap())
         .unwrap()
         .script_runner()
         .unwrap()

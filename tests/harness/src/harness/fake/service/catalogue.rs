@@ -13,6 +13,18 @@ pub static SERVICES: &[Service] = &[
         ..Service::REDIS
     },
     Service {
+        name: "Amazon ElastiCache Serverless",
+        source: "https://docs.aws.amazon.com/AmazonElastiCache/latest/dg/SupportedCommands.html",
+        refuses: &[
+            (These(ADMINISTRATION), Error(UNKNOWN)),
+            (
+                These(&["WAIT", "CLIENT ID", "CLIENT TRACKING"]),
+                Error(UNKNOWN),
+            ),
+        ],
+        ..Service::REDIS
+    },
+    Service {
         name: "Amazon MemoryDB",
         source: "https://docs.aws.amazon.com/memorydb/latest/devguide/restrictedcommands.html",
         refuses: &[(These(ADMINISTRATION), Error(UNKNOWN))],

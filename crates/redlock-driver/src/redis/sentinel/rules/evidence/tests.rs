@@ -50,7 +50,7 @@ fn update(rule: &mut ReplicaRule, replying: usize, asked_at: u64, link: Link) ->
     let replica = |name: &str, link| ListedReplica {
         name: name.into(),
         run_id: Some(name.into()),
-        has_priority_0: false,
+        priority: 100,
         contact: Contact::Replies,
         link,
     };

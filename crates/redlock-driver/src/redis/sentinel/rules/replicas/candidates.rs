@@ -14,6 +14,8 @@ pub(crate) struct Candidates(Vec<CandidateReplica>);
 pub(super) struct CandidateReplica {
     /// The names by which sentinels list it. There is at least one.
     pub(super) names: Vec<Arc<str>>,
+    /// Sentinels promote the replica with the lowest number, except 0.
+    pub(super) priority: u32,
     pub(super) grants: LeftOut,
     pub(super) non_grants: LeftOut,
     /// It has the priority 0 and is in sync, so it also confirms writes of which it is left out.
@@ -136,12 +138,40 @@ impl Candidates {
         missing
     }
 
+    /// Returns the priority of the replica at this address, unless it is left out of grants.
+    pub(crate) fn rank(&self, address: &Arc<str>) -> Option<u32> {
+        if let Some(candidate) = self.find(address) {
+            return candidate.rank();
+        }
+
+        // It may be a listed replica under another name. If several fit, the last in order counts.
+        let mut aliases = self.0.iter().filter(|it| it.may_be_at(address)).peekable();
+        if aliases.peek().is_some() {
+            return aliases.filter_map(CandidateReplica::rank).max();
+        }
+
+        // It has just joined, or a proxy rewrites the addresses in the replies of the sentinels.
+        let are_all_left_out = !self.0.is_empty() && self.0.iter().all(|it| it.rank().is_none());
+        (!are_all_left_out).then_some(u32::MAX)
+    }
+
+    /// Returns whether no replica is left out, and all have the same priority.
+    pub(crate) fn are_all_first(&self) -> bool {
+        let first = self.0.first().and_then(CandidateReplica::rank);
+        first.is_some() && self.0.iter().all(|it| it.rank() == first)
+    }
+
     fn find(&self, address: &Arc<str>) -> Option<&CandidateReplica> {
         self.0.iter().find(|it| it.names.contains(address))
     }
 }
 
 impl CandidateReplica {
+    fn rank(&self) -> Option<u32> {
+        let may_be_promoted = self.grants == LeftOut::No && self.priority > 0;
+        may_be_promoted.then_some(self.priority)
+    }
+
     fn must_confirm(&self, write: Write) -> bool {
         let left_out = match write.kind {
             WriteKind::Grant => self.grants,
@@ -197,6 +227,7 @@ mod tests {
     fn candidate(aliases: &str, left_out: LeftOut) -> CandidateReplica {
         CandidateReplica {
             names: names(aliases, '='),
+            priority: 100,
             grants: left_out,
             non_grants: left_out,
             confirms_with_priority_0: false,
@@ -249,6 +280,30 @@ mod tests {
         }
         assert!(all.leaves_out_any());
         assert!(!all.is_unseen(&"a:1".into()));
+    }
+
+    #[test]
+    fn rank_is_the_priority_of_a_replica_that_may_be_promoted() {
+        let with_priority = |name, priority| CandidateReplica {
+            priority,
+            ..candidate(name, LeftOut::No)
+        };
+        let all = Candidates::new(vec![
+            with_priority("a:1", 10),
+            with_priority("b:2", 0),
+            candidate("c:3", LeftOut::UntilSeen),
+        ]);
+        assert!(!all.are_all_first());
+
+        for (address, rank) in [
+            ("a:1", Some(10)),
+            ("127.0.0.1:1", Some(10)),
+            ("b:2", None),
+            ("c:3", None),
+            ("new:4", Some(u32::MAX)),
+        ] {
+            assert_eq!(all.rank(&address.into()), rank, "{address}");
+        }
     }
 
     #[test]

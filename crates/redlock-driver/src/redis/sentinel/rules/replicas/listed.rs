@@ -15,7 +15,8 @@ pub(crate) struct ListedReplica {
     pub(crate) name: Arc<str>,
     /// `None` until the sentinel has reached it.
     pub(crate) run_id: Option<Arc<str>>,
-    pub(crate) has_priority_0: bool,
+    /// Sentinels promote the replica with the lowest number, and none with 0.
+    pub(crate) priority: u32,
     pub(crate) contact: Contact,
     pub(crate) link: Link,
 }
@@ -78,7 +79,7 @@ impl ListedReplica {
             SyncState::MayHaveCaughtUp => kind == WriteKind::NonGrant,
             SyncState::OutOfSync => true,
         };
-        if is_out_of_sync || self.has_priority_0 {
+        if is_out_of_sync || self.priority == 0 {
             return Opinion::RuledOut;
         }
 
@@ -92,7 +93,7 @@ impl ListedReplica {
     /// Returns whether the replica has the priority 0, and gets the writes of the primary.
     pub(super) fn confirms_with_priority_0(&self, is_other_server: impl Fn(&str) -> bool) -> bool {
         let is_in_sync = matches!(self.link.sync_state(is_other_server), SyncState::InSync);
-        self.has_priority_0 && is_in_sync && self.contact == Contact::Replies
+        self.priority == 0 && is_in_sync && self.contact == Contact::Replies
     }
 }
 

@@ -90,7 +90,7 @@ fn in_sync(name: &str) -> ListedReplica {
     ListedReplica {
         name: name.into(),
         run_id: Some(format!("id of {name}").into()),
-        has_priority_0: false,
+        priority: 100,
         contact: Contact::Replies,
         link: following("primary:1", false),
     }
@@ -118,7 +118,7 @@ fn entry(state: &str) -> Option<ListedReplica> {
         "no_id" => replica.run_id = None,
         "lost" => replica.contact = Contact::Lost,
         "silent" => replica.contact = Contact::Silent,
-        "priority_0" => replica.has_priority_0 = true,
+        "priority_0" => replica.priority = 0,
         "unannounced" => replica.link = Link::Unknown,
         "link_down" => replica.link = Link::Down { upstream: None },
         "lost_primary" => replica.link = down_to("primary:1"),
@@ -333,7 +333,7 @@ fn address_that_may_be_a_replica_with_priority_0_confirms_for_no_other() {
     ] {
         let mut deployment = Deployment::new();
         deployment.other = Some(ListedReplica {
-            has_priority_0: true,
+            priority: 0,
             contact,
             link,
             ..in_sync("other:1")

@@ -1,0 +1,215 @@
+//! The primary has written up to the offset 100, unless a test says otherwise.
+
+use super::*;
+use crate::redis::codec::ServerState;
+use crate::redis::rules::testing::at;
+
+const TIME_LEFT: Duration = Duration::from_millis(500);
+
+/// A watch with the number of its last batch.
+struct Connection {
+    watch: ReplicaWatch,
+    batch: u64,
+}
+
+/// Sentinels that would promote `first:1`, then `second:1`, and no other replica.
+struct Priorities;
+
+impl PromotionOrder for Priorities {
+    fn rank(&self, address: &Arc<str>) -> Option<u32> {
+        let mut order = ["first:1", "second:1"].into_iter().zip(1..);
+        order.find_map(|(name, rank)| (name == &**address).then_some(rank))
+    }
+
+    fn are_all_first(&self) -> bool {
+        false
+    }
+}
+
+/// Makes a list from the address, the offset and the seconds of silence of each replica.
+fn list(replicas: &[(&str, u64, u64)]) -> Replication {
+    let replica = |&(address, offset, silence): &(&str, u64, u64)| OnlineReplica {
+        address: address.into(),
+        offset,
+        silence: Duration::from_secs(silence),
+    };
+    Replication {
+        id: Some("stream".into()),
+        is_primary: true,
+        offset: 100,
+        online: replicas.iter().map(replica).collect(),
+    }
+}
+
+impl Connection {
+    /// Makes a connection whose dial has got this list.
+    fn new(list: Replication, supervisor: Supervisor<'_>) -> Self {
+        let mut watch = ReplicaWatch::new(Topics::REPLICATION);
+        let reply = QueryReply::of_dial(ServerState {
+            replication: Some(list),
+            ..ServerState::default()
+        });
+        watch.on_reply(at(0), (0, Duration::ZERO), &reply, supervisor);
+        Self { watch, batch: 0 }
+    }
+
+    fn query(&self) -> Query {
+        let mut query = Query::NONE;
+        self.watch.ask_behind_writes(TIME_LEFT, true, &mut query);
+        query
+    }
+
+    /// Writes a batch, whose query gets those of these replies that it asks for.
+    fn write(
+        &mut self,
+        millis: u64,
+        wait: Reply,
+        list: Replication,
+        supervisor: Supervisor<'_>,
+    ) -> Findings {
+        let mut reply = QueryReply::missing(self.query());
+        if reply.asked.wait().is_some() {
+            reply.wait = Some(wait);
+        }
+        // Without a question of its own, the list is that of a survey.
+        if reply.asked.asks(Topics::REPLICAS) || reply.asked.is_empty() {
+            reply.server.replication = Some(list);
+        }
+
+        self.batch += 1;
+        let findings =
+            self.watch
+                .on_reply(at(millis), (self.batch, Duration::ZERO), &reply, supervisor);
+        if !self.counts() {
+            self.watch.on_deferred(at(millis));
+        }
+        findings
+    }
+
+    /// Returns whether the last batch counts.
+    fn counts(&self) -> bool {
+        !self.watch.is_unconfirmed(self.batch)
+    }
+}
+
+const PLAIN: Supervisor<'static> = Supervisor::Unknown;
+const SENTINELS: Supervisor<'static> = Supervisor::Sentinels(&Priorities);
+
+#[test]
+fn server_without_a_replica_is_asked_nothing() {
+    for replicas in [&[][..], &[("backup:0", 0, 0)]] {
+        let connection = Connection::new(list(replicas), PLAIN);
+        assert_eq!(connection.query(), Query::NONE);
+    }
+}
+
+#[test]
+fn one_wait_confirms_a_batch_while_a_replica_is_prompt() {
+    let replicas = || list(&[("a:1", 90, 0), ("b:1", 0, 30)]);
+    let mut connection = Connection::new(replicas(), PLAIN);
+
+    let query = connection.query();
+    assert_eq!(query.wait().map(|wait| wait.replicas), Some(1));
+    assert!(!query.asks(Topics::REPLICAS));
+
+    connection.write(0, Reply::Int(1), replicas(), PLAIN);
+    assert!(connection.counts());
+    connection.write(0, Reply::Int(0), replicas(), PLAIN);
+    assert!(!connection.counts());
+}
+
+#[test]
+fn late_replica_blocks_no_batch_with_requests() {
+    let replicas = || list(&[("a:1", 90, 0)]);
+    let mut connection = Connection::new(replicas(), PLAIN);
+    connection.write(0, Reply::Int(0), replicas(), PLAIN);
+
+    assert_eq!(connection.query().wait(), None);
+    let findings = connection.write(0, Reply::Int(0), replicas(), PLAIN);
+    assert_eq!(findings.offsets, Some((100, 90)));
+}
+
+#[test]
+fn silent_replica_is_ruled_out_after_seven_seconds_until_it_has_caught_up() {
+    let mut connection = Connection::new(list(&[("a:1", 90, 0)]), PLAIN);
+    let mut write = |millis, offset| {
+        let findings = connection.write(millis, Reply::Int(0), list(&[("a:1", offset, 0)]), PLAIN);
+        (connection.counts(), findings.event)
+    };
+
+    assert_eq!(write(0, 90), (false, None));
+    assert_eq!(write(6_999, 90), (false, None));
+    let ruled_out = ReplicaEvent::RuledOut(vec!["a:1".into()]);
+    assert_eq!(write(7_000, 90), (true, Some(ruled_out)));
+    assert_eq!(write(20_000, 99), (true, None));
+
+    assert_eq!(write(21_000, 100).1, Some(ReplicaEvent::Back));
+    assert!(connection.watch.is_confirming());
+}
+
+#[test]
+fn new_client_does_not_wait_for_a_replica_that_the_primary_has_long_missed() {
+    for (silence, is_confirming) in [(7, true), (8, false)] {
+        let connection = Connection::new(list(&[("a:1", 90, silence)]), PLAIN);
+        assert_eq!(connection.watch.is_confirming(), is_confirming, "{silence}");
+    }
+}
+
+#[test]
+fn only_its_cluster_rules_out_the_replica_of_a_shard() {
+    let replicas = || list(&[("a:1", 90, 50)]);
+    let cluster = |has_ruled_out| Supervisor::Cluster { has_ruled_out };
+    let mut connection = Connection::new(replicas(), cluster(false));
+
+    for (millis, has_ruled_out, counts) in [
+        (0, false, false),
+        (50_000, false, false),
+        (50_100, true, true),
+        (51_100, false, true),
+    ] {
+        connection.write(millis, Reply::Int(0), replicas(), cluster(has_ruled_out));
+        assert_eq!(connection.counts(), counts, "{millis}");
+    }
+}
+
+#[test]
+fn only_the_replica_that_sentinels_promote_first_confirms() {
+    let first_is_last = || list(&[("never:1", 99, 0), ("second:1", 99, 0), ("first:1", 90, 0)]);
+    let mut connection = Connection::new(first_is_last(), SENTINELS);
+
+    connection.write(0, Reply::Int(2), first_is_last(), SENTINELS);
+    assert!(!connection.counts());
+    assert_eq!(connection.query().wait().map(|wait| wait.replicas), Some(3));
+
+    connection.write(0, Reply::Int(3), first_is_last(), SENTINELS);
+    assert!(connection.counts());
+
+    // The first is gone, so the second takes its place.
+    let without_first = list(&[("second:1", 99, 0), ("never:1", 90, 0)]);
+    connection.write(0, Reply::Int(1), without_first, SENTINELS);
+    assert!(connection.counts());
+    assert_eq!(connection.query().wait().map(|wait| wait.replicas), Some(1));
+}
+
+#[test]
+fn refused_wait_lets_writes_count_and_a_demotion_fails_them() {
+    let replicas = || list(&[("a:1", 90, 0)]);
+    for (code, message, counts) in [
+        (
+            "NOPERM",
+            "this user has no permissions to run the 'wait' command",
+            true,
+        ),
+        ("ERR", "unknown command 'wait'", true),
+        ("ERR", "WAIT cannot be used with replica instances", false),
+        ("UNBLOCKED", "force unblock from blocking operation", false),
+    ] {
+        let mut connection = Connection::new(replicas(), PLAIN);
+        let error = Reply::Error(ServerError::new(code, message));
+        let findings = connection.write(0, error, replicas(), PLAIN);
+
+        assert_eq!(connection.counts(), counts, "{message}");
+        assert_eq!(findings.event.is_some(), counts, "{message}");
+        assert_eq!(findings.failure.is_none(), counts, "{message}");
+    }
+}

@@ -1,0 +1,155 @@
+//! With the default settings, a server that is evicting keys grants no lease.
+
+use std::time::Duration;
+
+use redis::cmd;
+use redlock_tests::harness::{HANG_LIMIT, Server, Warnings, may_own_servers};
+use redlock_tokio::{Config, Error, Manager};
+use tokio::time::sleep;
+
+fn cache(policy: &str) -> Server {
+    Server::builder()
+        .direct()
+        .arg("--maxmemory", "16mb")
+        .arg("--maxmemory-policy", policy)
+        .start()
+}
+
+/// Writes this many megabytes of pages without an expiry, as far as the server takes them.
+fn fill(server: &Server, megabytes: usize) {
+    let page = "x".repeat(10_000);
+    let mut connection = server.connection();
+    for number in 0..100 * megabytes {
+        let _ = cmd("SET")
+            .arg(format!("page:{number}"))
+            .arg(&page)
+            .exec(&mut connection);
+    }
+}
+
+fn empty(server: &Server) {
+    cmd("FLUSHALL").exec(&mut server.connection()).unwrap();
+}
+
+/// Has the defaults, except for time for a busy machine.
+fn manager(server: &Server, allow_eviction: bool) -> Manager {
+    let config = Config::builder()
+        .ttl(10 * HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT)
+        .allow_eviction(allow_eviction);
+    Manager::single(server.url(), config.build().unwrap()).unwrap()
+}
+
+#[track_caller]
+fn assert_evicting(error: &Error) {
+    let text = error.to_string();
+    for words in ["evicting", "separate Redis", "allow_eviction"] {
+        assert!(text.contains(words), "{text}");
+    }
+    assert!(error.is_transient(), "{text}");
+}
+
+#[tokio::test]
+async fn cache_with_room_grants_leases_and_is_warned_of_once() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = cache("allkeys-lru");
+    fill(&server, 8);
+    let warnings = Warnings::record();
+
+    let manager = manager(&server, false);
+    for _ in 0..3 {
+        let lease = manager.lock("payout").try_acquire().await.unwrap();
+        lease.release().await.unwrap();
+    }
+    assert_eq!(
+        warnings.count(server.address(), "the server can evict keys"),
+        1
+    );
+}
+
+#[tokio::test]
+async fn full_cache_grants_no_lease_unless_that_is_allowed() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = cache("allkeys-lru");
+    let running = manager(&server, false);
+    running
+        .lock("before")
+        .try_acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
+    fill(&server, 32);
+
+    let new = manager(&server, false);
+    for manager in [&running, &new] {
+        assert_evicting(&manager.lock("payout").try_acquire().await.unwrap_err());
+    }
+    running.close().await;
+    assert_eq!(server.get("payout"), None);
+    let _lease = manager(&server, true)
+        .lock("allowed")
+        .try_acquire()
+        .await
+        .unwrap();
+
+    // This manager has seen no eviction, so room is enough for it.
+    empty(&server);
+    let after = manager(&server, false);
+    let _lease = after.lock("payout").try_acquire().await.unwrap();
+}
+
+#[tokio::test]
+async fn renewal_and_release_go_on_near_the_limit() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = cache("volatile-lru");
+    let manager = manager(&server, false);
+    let held = manager.lock("held").try_acquire().await.unwrap();
+
+    fill(&server, 8);
+    let used: u64 = server.info("used_memory").unwrap().parse().unwrap();
+    server.config_set("maxmemory", &(used + used / 20).to_string());
+    assert_evicting(&manager.lock("new").try_acquire().await.unwrap_err());
+
+    held.extend(10 * HANG_LIMIT).await.unwrap();
+    held.release().await.unwrap();
+
+    server.config_set("maxmemory", "64mb");
+    let _lease = manager
+        .lock("new")
+        .acquire_within(HANG_LIMIT)
+        .await
+        .unwrap();
+}
+
+/// The memory is free again when the waiter asks, so only the count of evictions can stop it.
+#[tokio::test]
+async fn waiter_that_an_eviction_wakes_gets_no_lease() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = cache("volatile-lru");
+    let (holder, waiter) = (manager(&server, false), manager(&server, false));
+    let held = holder.lock("payout").try_acquire().await.unwrap();
+    let lock = waiter.lock("payout");
+    assert!(lock.try_acquire().await.unwrap_err().is_transient());
+
+    let evict = async {
+        sleep(Duration::from_millis(300)).await;
+        let mut commands = redis::pipe();
+        commands.cmd("CONFIG").arg(&["SET", "maxmemory", "1"]);
+        commands.cmd("CONFIG").arg(&["SET", "maxmemory", "16mb"]);
+        commands.exec(&mut server.connection()).unwrap();
+    };
+    let (acquired, ()) = tokio::join!(lock.acquire_within(Duration::from_secs(2)), evict);
+
+    assert!(held.is_valid());
+    assert_evicting(&acquired.unwrap_err());
+}
