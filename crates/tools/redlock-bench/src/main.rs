@@ -121,6 +121,11 @@ fn held_leases(options: &Options) -> Result<(), Failure> {
         println!("\n{}", held::restart::HEAD);
         held::restart::run()?;
     }
+
+    if options.wants(Group::Held, held::crash::NAME, true) {
+        println!("\n{}", held::crash::HEAD);
+        held::crash::run()?;
+    }
     Ok(())
 }
 

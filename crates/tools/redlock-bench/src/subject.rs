@@ -139,6 +139,8 @@ impl Subject {
 pub(crate) struct Baseline {
     nodes: Vec<MultiplexedConnection>,
     release: Script,
+    /// Whether `WAIT 1` follows each `SET`.
+    has_wait: bool,
 }
 
 impl Baseline {
@@ -154,7 +156,19 @@ impl Baseline {
             release.prepare_invoke().load_async(&mut connection).await?;
             nodes.push(connection);
         }
-        Ok(Self { nodes, release })
+        Ok(Self {
+            nodes,
+            release,
+            has_wait: false,
+        })
+    }
+
+    /// Lets a replica confirm each acquire. For one node.
+    pub(crate) fn with_wait(self) -> Self {
+        Self {
+            has_wait: true,
+            ..self
+        }
     }
 
     pub(crate) async fn acquire(&self, resource: &str) -> Result<Replies, Failure> {
@@ -165,6 +179,13 @@ impl Baseline {
             .arg("NX")
             .arg("PX")
             .arg(30_000);
+
+        if let (true, [connection]) = (self.has_wait, &self.nodes[..]) {
+            let mut commands = redis::pipe();
+            commands.add_command(command).cmd("WAIT").arg(1).arg(1_000);
+            commands.exec_async(&mut connection.clone()).await?;
+            return Ok(Replies::new());
+        }
         self.until_quorum(command, &Value::Okay).await
     }
 

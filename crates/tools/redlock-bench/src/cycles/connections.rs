@@ -1,4 +1,5 @@
-//! Measures cycles over TLS, with a replica that confirms them, behind sentinels, and on connections that were idle.
+//! Measures cycles over TLS, with a replica that confirms them, on a cache, behind sentinels, and on
+//! connections that were idle.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +38,7 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
     let mut wants = |name| {
         let wanted = options.wants(Group::Connections, name, false);
         if let Some(head) = head.take_if(|_| wanted) {
-            println!("\nthe floor waits for no replica\n{head}");
+            println!("\nthe floor waits for no replica, unless a row says so\n{head}");
         }
         wanted
     };
@@ -49,15 +50,15 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
             let (server, certificates) = tls_server();
             let client = Client::build_with_tls(server.url(), certificates)?;
             let workload = Workload::new(name, 1, tasks, size);
-            let connect = async |kind| connect(kind, &client, 0).await;
+            let connect = async |kind| connect(kind, &client).await;
             on_new_connections(&workload, &Kind::ALL, options.rounds(), connect)?.print(name);
         }
     }
-    for (name, tasks, size, replicas) in [
-        ("replicas(0), alone", 1, Size::ALONE_SLOWER, 0),
-        ("replicas(1), alone", 1, Size::ALONE_SLOWER, 1),
-        ("replicas(0), 64 tasks", 64, Size::new(2, 5, 50), 0),
-        ("replicas(1), 64 tasks", 64, Size::new(2, 5, 50), 1),
+    let many = Size::new(2, 5, 50);
+    for (name, tasks, size, floor_waits) in [
+        ("a replica, alone", 1, Size::ALONE_SLOWER, false),
+        ("a replica, floor waits, alone", 1, Size::ALONE_SLOWER, true),
+        ("a replica, 64 tasks", 64, many, false),
     ] {
         if wants(name) {
             let (primary, replica) = (Server::start(), Server::start());
@@ -72,7 +73,35 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
 
             let client = Client::open(primary.url())?;
             let workload = Workload::new(name, 1, tasks, size);
-            let connect = async |kind| connect(kind, &client, replicas).await;
+            let connect = async |kind| match kind {
+                Kind::Baseline if floor_waits => {
+                    let baseline = Baseline::connect(&[primary.url()]).await?;
+                    Ok(Subject::Baseline(Arc::new(baseline.with_wait())))
+                }
+                _ => connect(kind, &client).await,
+            };
+            on_new_connections(&workload, &KINDS, options.rounds(), connect)?.print(name);
+        }
+    }
+    // In these rows, the floor is redlock on a server without a memory limit.
+    for (name, tasks, size) in [
+        ("cache against no limit, alone", 1, Size::ALONE_SLOWER),
+        ("cache against no limit, 64 tasks", 64, Size::new(6, 5, 50)),
+    ] {
+        if wants(name) {
+            let (unlimited, cache) = (Server::start(), Server::start());
+            cache.config_set("maxmemory", "1gb");
+            cache.config_set("maxmemory-policy", "volatile-lru");
+
+            let workload = Workload::new(name, 1, tasks, size);
+            let connect = async |kind| {
+                let server = if kind == Kind::Baseline {
+                    &unlimited
+                } else {
+                    &cache
+                };
+                Subject::new(Kind::Redlock, &[server.url()]).await
+            };
             on_new_connections(&workload, &KINDS, options.rounds(), connect)?.print(name);
         }
     }
@@ -100,7 +129,7 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
                 deployment.sentinel().kill();
             }
             let connect = async |kind| match kind {
-                Kind::Baseline => connect(kind, &primary, 0).await,
+                Kind::Baseline => connect(kind, &primary).await,
                 _ => Ok(Subject::Redlock(Manager::single(
                     url.as_str(),
                     Config::default(),
@@ -125,16 +154,13 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn connect(kind: Kind, client: &Client, replicas: u32) -> Result<Subject, Failure> {
+async fn connect(kind: Kind, client: &Client) -> Result<Subject, Failure> {
     Ok(match kind {
         Kind::Baseline => {
             let baseline = Baseline::connect(&[client.get_connection_info().clone()]).await?;
             Subject::Baseline(Arc::new(baseline))
         }
-        Kind::Redlock => {
-            let config = Config::builder().replicas(replicas).build()?;
-            Subject::Redlock(Manager::single(client.clone(), config)?)
-        }
+        Kind::Redlock => Subject::Redlock(Manager::single(client.clone(), Config::default())?),
         Kind::Rslock => Subject::Rslock(LockManager::from_clients(vec![client.clone()])),
     })
 }
@@ -149,7 +175,7 @@ async fn after_silence(client: &Client) -> Result<Comparison, Failure> {
     let mut subjects = Vec::new();
     for _ in 0..CONNECTIONS {
         for (index, (_, kind)) in kinds.iter().enumerate() {
-            subjects.push((index, connect(*kind, client, 0).await?));
+            subjects.push((index, connect(*kind, client).await?));
         }
     }
     let pause = Duration::from_millis(1_500) / u32::try_from(subjects.len())?;
