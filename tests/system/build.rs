@@ -10,7 +10,7 @@ use std::{env, fs};
 mod manual;
 
 /// The pages of the manual whose examples are included by a test.
-const PAGES: [&str; 11] = [
+const PAGES: [&str; 12] = [
     "errors",
     "guide/1-first-lock",
     "guide/2-holding-a-lease",
@@ -22,6 +22,7 @@ const PAGES: [&str; 11] = [
     "recipes/queue-worker",
     "reference/connecting",
     "reference/settings",
+    "reference/several-resources",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

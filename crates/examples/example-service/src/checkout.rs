@@ -22,7 +22,7 @@ pub(crate) async fn check_out(
 ) -> Result<Body, OrderError> {
     let task = async move {
         let paid = lock_and_pay(&manager, &database, order).await;
-        paid.inspect_err(|error| warn!("not paid: {error}"))
+        paid.inspect_err(|error| warn!("not known to be paid: {error}"))
     };
     let lease = tasks.spawn(task.in_current_span()).await??;
 

@@ -2,7 +2,7 @@
 
 use axum::extract::{Path, State};
 use deadpool_postgres::Pool;
-use redlock_tokio::{Lease, Manager};
+use redlock_tokio::{Lease, Manager, RunError};
 use tokio_util::task::TaskTracker;
 use tracing::{Instrument as _, warn};
 
@@ -17,8 +17,13 @@ pub(crate) async fn pay(
         let result = lock_of(&manager, order)
             .run(async |lease| insert_payment(&database, order, lease).await)
             .await;
-        let paid = result.unwrap_or_else(|error| Err(error.into()));
-        paid.inspect_err(|error| warn!("not paid: {error}"))
+        let paid = match result {
+            // In both cases the work has finished, and `done` is its result.
+            Ok(done) | Err(RunError::LostMeanwhile { done, .. }) => done,
+            Err(error) => Err(error.into()),
+        };
+        // A `COMMIT` that was under way may still succeed.
+        paid.inspect_err(|error| warn!("not known to be paid: {error}"))
     };
     tasks.spawn(task.in_current_span()).await??;
     Ok(format!("order {order} is paid\n"))

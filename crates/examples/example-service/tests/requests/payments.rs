@@ -87,8 +87,10 @@ fn second_holder_does_not_pay_again_during_the_commit_of_a_lost_lease() {
     });
     drop(slow);
 
-    assert_eq!([late, next].map(|it| Reply::read(it).status), [503, 200]);
-    assert_eq!(payments(), 1);
+    // The first gets 503 only if a renewal has noticed the loss before the end of its `COMMIT`.
+    let [late, next] = [late, next].map(|it| Reply::read(it).status);
+    assert!(matches!(late, 200 | 503), "{late}");
+    assert_eq!((next, payments()), (200, 1));
 }
 
 /// The handler with a thread is tested in `blocking_work`.

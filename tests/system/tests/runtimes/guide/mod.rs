@@ -35,6 +35,7 @@ mod outliving;
 mod process;
 mod queue_worker;
 mod redlock_mode;
+mod semaphore;
 mod settings;
 
 use redlock_tests::manual::{code_blocks, commands};

@@ -155,6 +155,24 @@ fn first_worker_prints_what_the_chapter_shows_and_outlasts_a_restart() {
 }
 
 #[test]
+fn first_worker_leaves_no_item_claimed_after_ctrl_c() {
+    let Some(site) = Site::start(first::MAIN) else {
+        return;
+    };
+    let worker = site.spawn();
+    site.await_text("resizing");
+
+    worker.signal(Signal::INT);
+    assert_eq!(worker.finish(), 0);
+    assert_eq!(
+        Producer::of_queue(&site, "lock:{previews}")
+            .counts()
+            .claimed,
+        0
+    );
+}
+
+#[test]
 fn wrong_or_missing_password_ends_the_first_worker() {
     let Some(site) = Site::start(first::MAIN) else {
         return;
