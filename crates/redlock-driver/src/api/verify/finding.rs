@@ -144,7 +144,8 @@ pub enum FindingKind {
         min_ttl: Duration,
     },
     /// The server has more replicas than must confirm a lease, because `replicas` is set lower, or
-    /// the connections are your own. If another one is promoted, there can be two holders. See [`ConfigBuilder::replicas`](redlock_core::ConfigBuilder::replicas).
+    /// the connections are your own. If another one is promoted, there can be two holders.
+    /// See [`ConfigBuilder::replicas`](redlock_core::ConfigBuilder::replicas).
     ForgetsOnFailover {
         /// How many replicas the server has.
         replicas: u64,

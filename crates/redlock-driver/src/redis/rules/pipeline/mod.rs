@@ -671,7 +671,7 @@ impl<S> Pipeline<S> {
                 .ask_for_deferred(time_left, has_offset, query);
 
             if self.options.deployment == Deployment::Cluster && self.replica_watch.are_late() {
-                query.ask(Topics::SLOTS);
+                self.survey.ask_for_slots(now, query);
             }
         }
         settled

@@ -96,7 +96,7 @@ pub(crate) struct Findings {
 pub(crate) enum ReplicaEvent {
     /// Writes go on without the replicas at these addresses.
     RuledOut(Vec<Arc<str>>),
-    /// A replica confirms writes again.
+    /// A replica confirms writes. That is news only after `RuledOut`.
     Back,
     WaitRefused(Cause),
 }
@@ -181,15 +181,15 @@ impl ReplicaWatch {
         // If the replica is gone, the reply and then a list must come while the caller waits.
         let round_trips = 2 * self.round_trip.unwrap_or_default();
         let available = time_left.saturating_sub(SERVER_TIMER_INTERVAL + round_trips + MARGIN);
-        let longest = if successors.are_late {
-            MIN_WAIT
+        let (shortest, longest) = if successors.are_late {
+            (LATE_WAIT, LATE_WAIT)
         } else {
-            MAX_WAIT
+            (MIN_WAIT, MAX_WAIT)
         };
 
         Wait {
             replicas: successors.awaited,
-            timeout: available.clamp(MIN_WAIT, longest),
+            timeout: available.clamp(shortest, longest),
         }
     }
 
@@ -346,7 +346,7 @@ impl ReplicaWatch {
         Findings {
             offsets: Some((list.offset, reached)),
             failure: None,
-            event: was_ruled_out.then_some(ReplicaEvent::Back),
+            event: (was_ruled_out || is_confirmed).then_some(ReplicaEvent::Back),
         }
     }
 
@@ -444,6 +444,9 @@ const MISSED_ACK: Duration = Duration::from_secs(2);
 
 /// The longest timeout of a `WAIT`: the round trip to a replica on another continent.
 const MAX_WAIT: Duration = Duration::from_millis(300);
+
+/// The timeout while the successors are late. With less, the queries of a fleet would load the server.
+const LATE_WAIT: Duration = Duration::from_millis(50);
 
 const MIN_WAIT: Duration = Duration::from_millis(10);
 

@@ -18,6 +18,7 @@ pub(super) struct Survey {
     checks_grants: bool,
     /// From when that check includes the memory.
     memory_due_at: Instant,
+    slots_due_at: Instant,
 }
 
 impl Survey {
@@ -31,6 +32,7 @@ impl Survey {
             },
             checks_grants,
             memory_due_at: Instant::EPOCH,
+            slots_due_at: Instant::EPOCH,
         }
     }
 
@@ -66,6 +68,14 @@ impl Survey {
         }
     }
 
+    /// Asks whether the cluster has ruled out the replicas, unless that was asked just now.
+    pub(super) fn ask_for_slots(&mut self, now: Instant, query: &mut Query) {
+        if now >= self.slots_due_at {
+            query.ask(Topics::SLOTS);
+            self.slots_due_at = now.saturating_add(SLOTS_INTERVAL);
+        }
+    }
+
     pub(super) fn on_asked(&mut self, now: Instant) {
         if let Some(due_at) = &mut self.due_at {
             *due_at = now.saturating_add(INTERVAL);
@@ -92,3 +102,6 @@ const SHORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// With the memory behind each batch, 64 callers on a cache get a tenth fewer leases.
 const MEMORY_INTERVAL: Duration = Duration::from_millis(2);
+
+/// `CLUSTER SLOTS` takes a large cluster much longer than the other questions.
+const SLOTS_INTERVAL: Duration = Duration::from_millis(500);
