@@ -4,23 +4,27 @@ use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
 use redis::cmd;
 use redlock_claims::{Added, Claims, MAX_PAYLOAD};
-use redlock_tests::harness::{HANG_LIMIT, Server, own_servers};
+use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers};
 use redlock_tokio::{Config, Error, Manager, MemoryServer, Tokio};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::support::{Claim, Fixture, Queue, claim, ms, numbers};
 
-/// Returns a queue on a server whose statistics have only the commands of the test.
-fn counted_queue(server: &Server) -> Queue {
-    let config = Config::builder().ttl(HANG_LIMIT).restart_guard(ms(0));
-    let config = config.operation_timeout(HANG_LIMIT).build().unwrap();
-    let mut connection = server.connection();
-    cmd("CONFIG")
-        .arg("RESETSTAT")
-        .exec(&mut connection)
-        .unwrap();
+/// Starts a server whose statistics have only the scripts of the test.
+fn counting_server() -> Option<Server> {
+    may_own_servers().then(|| Server::builder().new_to_clients().start())
+}
 
-    Claims::new(&Manager::single(server.url(), config).unwrap(), "jobs").unwrap()
+/// Returns a queue whose dial asks nothing. Behind some proxies, that would take a script.
+fn counted_queue(server: &Server) -> Queue {
+    let config = Config::builder()
+        .ttl(HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT)
+        .restart_guard(ms(0))
+        .replicas(0)
+        .allow_eviction(true);
+    let manager = Manager::single(server.url(), config.build().unwrap()).unwrap();
+    Claims::new(&manager, "jobs").unwrap()
 }
 
 fn scripts(server: &Server) -> u64 {
@@ -29,10 +33,10 @@ fn scripts(server: &Server) -> u64 {
 
 #[tokio::test]
 async fn adds_claims_and_completions_share_scripts() {
-    let Some(servers) = own_servers(1) else {
+    let Some(server) = &counting_server() else {
         return;
     };
-    let (server, queue) = (&servers[0], counted_queue(&servers[0]));
+    let queue = counted_queue(server);
     let ids = Vec::from_iter((0..30).map(|id| (id % 28).to_string()));
     let added = join_all(ids.iter().map(|id| queue.add(id, id))).await;
     assert_eq!(
@@ -120,10 +124,10 @@ async fn add_waits_for_no_other_and_a_dropped_one_harms_none() {
 
 #[tokio::test]
 async fn burst_has_the_text_of_its_script_once() {
-    let Some(servers) = own_servers(1) else {
+    let Some(server) = &counting_server() else {
         return;
     };
-    let (server, queue) = (&servers[0], counted_queue(&servers[0]));
+    let queue = counted_queue(server);
     let ids = Vec::from_iter((0..30).map(|id| id.to_string()));
     for texts in [1, 2] {
         // The burst has two scripts. If their `NOSCRIPT` errors were read one by one, each would
@@ -183,10 +187,9 @@ async fn joined_claims_get_the_largest_items() {
 /// them would time out.
 #[tokio::test]
 async fn claims_of_large_items_share_no_script_once_the_size_is_known() {
-    let Some(servers) = own_servers(1) else {
+    let Some(server) = &counting_server() else {
         return;
     };
-    let server = &servers[0];
     let queue = counted_queue(server);
     let items = Vec::from_iter((0..40).map(|id| (id.to_string(), vec![b'x'; 60_000])));
 

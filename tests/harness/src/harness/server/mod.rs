@@ -264,7 +264,9 @@ impl Server {
 
         // Before Redis 7, the mark names the run. A server that refuses scripts has no guard.
         for mark in [MARK.to_owned(), format!("{MARK} -- {run_id}")] {
-            let _ = cmd("EVAL").arg(mark).arg(0).exec(&mut connection);
+            let _ = cmd("EVAL").arg(&mark).arg(0).exec(&mut connection);
+            // Kvrocks keeps the script of an `EVAL` only in the thread that has run it.
+            let _ = cmd("SCRIPT").arg("LOAD").arg(mark).exec(&mut connection);
         }
     }
 

@@ -126,7 +126,8 @@ fn in_database(server: &Primary, database: u32, key: &str) -> Option<String> {
 
 /// The name leads to a new primary. The old one is a replica, and keeps its connections.
 pub async fn name_with_a_new_address_is_followed<R: Adapter>() {
-    crate::needs!(Administration);
+    // A proxy that closes the connection at the query of the first dial gets two more.
+    crate::needs!(Administration, AllCommands);
     let Some(servers) = own_servers(2) else {
         return;
     };

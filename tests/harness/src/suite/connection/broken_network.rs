@@ -114,6 +114,8 @@ pub async fn a_reply_cut_in_the_middle<R: Adapter>() {
 
 /// The delete is sent again on the next connection. Otherwise the key would stay for its ttl.
 pub async fn a_release_cut_in_mid_flight<R: Adapter>() {
+    // A proxy that closes the connection at the query of the first dial gets two more.
+    crate::needs!(AllCommands);
     let (node, relay, manager) = through_relay::<R>().await;
     let key = key("cut-release");
     let lease = manager.lock(key.clone()).acquire().await.unwrap();

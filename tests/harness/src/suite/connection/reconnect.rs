@@ -265,6 +265,8 @@ pub async fn acquire_succeeds_after_a_lost_reply<R: Adapter>() {
 }
 
 pub async fn half_open_connection_is_replaced<R: Adapter>() {
+    // A proxy that closes the connection at the query of the first dial gets two more.
+    crate::needs!(AllCommands);
     let nodes = shared_primaries(1);
     let relay = Relay::start(nodes[0].address());
     let manager = single::<R>(relay.url(), config());
