@@ -265,8 +265,11 @@ impl Server {
         // Before Redis 7, the mark names the run. A server that refuses scripts has no guard.
         for mark in [MARK.to_owned(), format!("{MARK} -- {run_id}")] {
             let _ = cmd("EVAL").arg(&mark).arg(0).exec(&mut connection);
-            // Kvrocks keeps the script of an `EVAL` only in the thread that has run it.
-            let _ = cmd("SCRIPT").arg("LOAD").arg(mark).exec(&mut connection);
+
+            // Kvrocks has no run id, and keeps the script of an `EVAL` only in the thread that ran it.
+            if run_id.is_empty() {
+                let _ = cmd("SCRIPT").arg("LOAD").arg(mark).exec(&mut connection);
+            }
         }
     }
 
