@@ -79,5 +79,5 @@ pub(super) const QUICKSTART: &str = "quickstart";
 /// The package of the program `redlock`.
 const PROGRAM: &str = "redlock-cli";
 
-/// The version that users of all releases name.
-const REQUIREMENT: &str = "0.1";
+/// The version that users name. All crates of the workspace share it.
+const REQUIREMENT: &str = env!("CARGO_PKG_VERSION");
