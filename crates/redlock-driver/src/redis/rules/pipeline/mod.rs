@@ -648,7 +648,7 @@ impl<S> Pipeline<S> {
         None
     }
 
-    /// Takes out the deferred writes that wait no longer, and plans a query for the others.
+    /// Takes out the deferred writes that count or have failed, and plans a query for the others.
     pub(crate) fn review_unconfirmed(
         &mut self,
         now: Instant,

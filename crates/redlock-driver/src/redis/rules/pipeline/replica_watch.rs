@@ -258,7 +258,8 @@ impl ReplicaWatch {
         let is_refusal = matches!(class, ErrorClass::Forbidden | ErrorClass::Generic)
             && !error.message().contains(" instances");
         if !is_refusal {
-            let (code, message) = (error.code(), error.message());
+            let code = error.code();
+            let message = error.message();
             return Findings::failure(&format!("WAIT has failed: {code} {message}"));
         }
 
@@ -435,8 +436,8 @@ fn successors_in<'a>(list: &'a Replication, supervisor: Supervisor<'_>) -> Vec<&
         .collect()
 }
 
-/// For how long writes wait for silent replicas, if nobody can rule these out. Sentinels take about
-/// as long. A lease with the default ttl outlasts it.
+/// For how long writes wait for silent replicas, if the node can ask neither sentinels nor a
+/// cluster. Sentinels take about as long. A lease with the default ttl outlasts it.
 const MAX_SILENCE: Duration = Duration::from_secs(7);
 
 /// A replica that works acknowledges each second.

@@ -23,7 +23,7 @@ struct UnconfirmedWrite<S> {
     ended: EndedTry<S>,
 }
 
-/// A write that waits no longer, with the number of its batch. It has its reply, or a fault.
+/// A write with its reply or a fault, and the number of its batch.
 pub(crate) struct SettledWrite<S> {
     pub(crate) batch: u64,
     pub(crate) ended: EndedTry<S>,
