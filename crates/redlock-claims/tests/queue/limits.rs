@@ -198,7 +198,8 @@ async fn cache_near_its_limit_takes_no_item_if_it_could_evict_that() {
     }
 }
 
-/// The dial asks for `INFO` first, and two round trips are longer than the timeout.
+/// The dial asks for `INFO` first, and two round trips are longer than the timeout. Before Redis 7,
+/// it takes a further one.
 #[tokio::test]
 #[ignore = "slow"]
 async fn first_add_and_first_read_succeed_on_a_far_server() {
@@ -217,8 +218,5 @@ async fn first_add_and_first_read_succeed_on_a_far_server() {
 
     let (added, holder) = tokio::join!(queue.add("first", ""), manager.holder("lock"));
     added.unwrap();
-
-    // Before Redis 7, the dial of a manager takes a second round trip, for the mark of the run.
-    let is_redis_6 = server.info("redis_version").unwrap().starts_with("6.");
-    assert_eq!(holder.is_ok(), !is_redis_6, "{holder:?}");
+    assert!(holder.unwrap().is_none());
 }

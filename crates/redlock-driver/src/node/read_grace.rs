@@ -41,24 +41,27 @@ impl ReadGrace {
 }
 
 /// Sends a request. Returns `None` if there is no reply by its deadline. If the query of a dial has
-/// used up the time of a read, that begins again once.
+/// used up the time of a read, that begins again.
 pub(crate) async fn send_until_deadline(
     runtime: &impl Runtime,
     node: &Node,
     request: &Request,
 ) -> Option<Result<Reply, Fault>> {
     let limit = request.deadline.saturating_since(runtime.now());
-    let result = send_once(runtime, node, request).await;
+    let mut result = send_once(runtime, node, request).await;
 
-    match &result {
-        Some(Err(fault)) if request.is_plain_call() && is_delayed_by_dial(fault) => {
-            let mut repetition = request.clone();
-            repetition.deadline = runtime.now().saturating_add(limit);
-            // In a box, so that this rare case does not enlarge the future of each read.
-            Box::pin(async move { send_once(runtime, node, &repetition).await }).await
+    for _ in 0..MAX_DIAL_QUERIES {
+        let is_delayed = matches!(&result, Some(Err(fault)) if is_delayed_by_dial(fault));
+        if !is_delayed || !request.is_plain_call() {
+            break;
         }
-        _ => result,
+
+        let mut repetition = request.clone();
+        repetition.deadline = runtime.now().saturating_add(limit);
+        // In a box, so that this rare case does not enlarge the future of each read.
+        result = Box::pin(async move { send_once(runtime, node, &repetition).await }).await;
     }
+    result
 }
 
 async fn send_once(
@@ -84,3 +87,6 @@ async fn send_once(
 
 /// Ends the wait for a node whose task does not run at all, because its thread is blocked.
 const MAX_TURNS: u16 = 1_000;
+
+/// The most round trips in which a dial asks about the run of its server.
+const MAX_DIAL_QUERIES: usize = 3;

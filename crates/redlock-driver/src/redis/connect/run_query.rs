@@ -72,6 +72,8 @@ pub(crate) async fn query_info(
 /// A shard of a cluster refuses all commands with keys for the first 2 s of its run, which would use
 /// up the guard. `shard_key` is any key that the user may access, to find that out.
 ///
+/// `on_further_query` is called before each further round trip, with the duration of the first.
+///
 /// # Errors
 /// The cause, if the connection broke or the server takes no commands on it.
 pub(crate) async fn query_run(
@@ -79,6 +81,7 @@ pub(crate) async fn query_run(
     connection: &impl Connection,
     asks_info: bool,
     shard_key: Option<&str>,
+    on_further_query: impl Fn(Duration),
 ) -> Result<Greeting, Cause> {
     let mut commands = PackedPipeline::with_capacity(2);
     if asks_info {
@@ -93,8 +96,10 @@ pub(crate) async fn query_run(
     let mark_reply = replies.pop();
     let info = replies.pop();
 
-    let run = judge_run(now, connection, info.as_ref(), mark_reply, shard_key).await?;
-    Ok(Greeting::new(took, run, info.as_ref()))
+    let info = info.as_ref();
+    let announce = || on_further_query(took);
+    let run = judge_run(now, connection, info, mark_reply, shard_key, announce).await?;
+    Ok(Greeting::new(took, run, info))
 }
 
 /// Decides what the first two replies say about the run, and asks further if they are not enough.
@@ -104,6 +109,7 @@ async fn judge_run(
     info: Option<&Reply>,
     mark_reply: Option<Reply>,
     shard_key: Option<&str>,
+    on_further_query: impl Fn(),
 ) -> Result<RunReply, Cause> {
     let mut mark = Mark::new(script::MARK);
     let mut is_marked = match mark_reply {
@@ -126,23 +132,25 @@ async fn judge_run(
         && saves_scripts(&text)
     {
         mark = Mark::new(&format!("{} -- {}", script::MARK, info.id));
+        on_further_query();
         is_marked = mark.read(connection).await?;
     }
 
     // An old server needs no guard, so its first acquire must not be refused for lack of the mark.
     if !is_marked && info.as_ref().is_some_and(RunInfo::is_old) {
+        on_further_query();
         mark.leave(connection).await?;
         is_marked = true;
     }
 
-    if !is_marked
-        && let Some(key) = shard_key
-        && let Some(cause) = cluster_outage(connection, &mark, key).await?
-    {
-        return Ok(RunReply::Unavailable {
-            asked_at: now,
-            cause,
-        });
+    if !is_marked && let Some(key) = shard_key {
+        on_further_query();
+        if let Some(cause) = cluster_outage(connection, &mark, key).await? {
+            return Ok(RunReply::Unavailable {
+                asked_at: now,
+                cause,
+            });
+        }
     }
 
     let report = RunReport {

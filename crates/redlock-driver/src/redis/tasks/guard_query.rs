@@ -105,7 +105,9 @@ async fn query<R: Connect>(
 
     let asks_info = plan != RunQueryPlan::WithoutInfo;
     let shard_key = shared.lock().machine.shard_key();
-    query_run(runtime, connection, asks_info, shard_key.as_deref()).await
+    let shard_key = shard_key.as_deref();
+    let on_further_query = |took| shared.input(|machine, now| machine.on_further_query(now, took));
+    query_run(runtime, connection, asks_info, shard_key, on_further_query).await
 }
 
 /// Returns whether the peer has closed the connection without a reason.

@@ -52,6 +52,15 @@ impl<S> NodeMachine<S> {
         self.dialer.on_querying();
     }
 
+    /// Notes that the server has replied to a query that `took` so long, and that another one follows.
+    pub(crate) fn on_further_query(&mut self, now: Instant, took: Duration) {
+        let calls_wait_for_dial = self.dialer.is_querying() && self.connections.current().is_none();
+        if calls_wait_for_dial {
+            self.dialer.restart_timeout(now, &mut self.out);
+            self.repeat_delayed_calls(now, took);
+        }
+    }
+
     /// Takes what the server of a new connection says about itself, before the first write.
     pub(crate) fn on_greeting(&mut self, now: Instant, generation: u64, greeting: Greeting) {
         let took = greeting.took;
