@@ -85,6 +85,11 @@ impl<S> NodeMachine<S> {
                 ..SendOptions::default()
             };
             self.prepare_connection(now, &entry.request, options);
+
+            // Its acquire may have come here first, and may still be executed on a retired connection.
+            for retired in self.connections.retired_mut() {
+                self.releases.follow_acquire(retired, &mut entry);
+            }
             self.repeat_release(now, entry, LastTry::Rerouted);
             return;
         }
