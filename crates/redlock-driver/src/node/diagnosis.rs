@@ -137,7 +137,7 @@ impl Node {
 
         let is_connecting = matches!(
             cause.problem(),
-            Problem::StillConnecting | Problem::NoConnection
+            Problem::StillConnecting | Problem::NoConnection | Problem::Starting
         );
         let is_silent = cause.kind() == CauseKind::Timeout || cause.problem() == Problem::NoReply;
         let is_timeout = is_silent || is_connecting;

@@ -7,7 +7,7 @@ use futures_util::FutureExt as _;
 use redlock_core::{Fault, Instant, Reply};
 
 use super::Node;
-use crate::request::{Request, is_delayed_by_dial};
+use crate::request::{MAX_DIAL_QUERIES, Request, is_delayed_by_dial};
 use crate::runtime::lag::{CATCH_UP_INTERVAL, CATCH_UP_TURNS, is_late};
 use crate::runtime::{Runtime, timeout};
 
@@ -87,6 +87,3 @@ async fn send_once(
 
 /// Ends the wait for a node whose task does not run at all, because its thread is blocked.
 const MAX_TURNS: u16 = 1_000;
-
-/// The most round trips in which a dial asks about the run of its server.
-const MAX_DIAL_QUERIES: usize = 3;

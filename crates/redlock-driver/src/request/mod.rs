@@ -604,6 +604,9 @@ pub(crate) fn is_delayed_by_dial(fault: &Fault) -> bool {
     matches!(fault, Fault::NotExecuted(cause) if cause.problem() == Problem::Starting)
 }
 
+/// The most round trips in which a dial asks its server. A call may begin again after each.
+pub(crate) const MAX_DIAL_QUERIES: usize = 5;
+
 /// The most attempts to acquire that a manager has in flight. The limits of a node follow from it.
 pub(crate) const MAX_WINDOW: usize = 4_096;
 

@@ -215,3 +215,23 @@ async fn setting_is_advised_where_it_helps_and_refused_where_it_proves_nothing()
     );
     assert!(Manager::single(MemoryServer::new(Tokio::default()), config(1)).is_ok());
 }
+
+/// The dial asks for `INFO` and then for `CLIENT ID`, and two round trips are longer than the timeout.
+#[tokio::test]
+#[ignore = "slow"]
+async fn first_attempt_on_a_far_server_outlasts_its_dial() {
+    if !may_own_servers() {
+        return;
+    }
+    let [primary, replica] = [(); 2].map(|()| Server::builder().direct().start());
+    replica.follow(&primary);
+    let relay = Relay::start(primary.address());
+    relay.delay_replies(Duration::from_millis(3_000));
+
+    let config = config(1).to_builder();
+    let config = config.operation_timeout(Duration::from_millis(5_500));
+    let manager = Manager::single(relay.url(), config.build().unwrap()).unwrap();
+
+    let lease = manager.lock("far").try_acquire().await.unwrap();
+    assert!(lease.is_valid());
+}

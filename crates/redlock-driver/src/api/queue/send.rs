@@ -8,7 +8,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant, Reply};
 
 use super::batch_rules::CallBatch;
 use crate::node::Node;
-use crate::request::{Request, is_delayed_by_dial};
+use crate::request::{MAX_DIAL_QUERIES, Request, is_delayed_by_dial};
 use crate::runtime::{Runtime, timeout};
 
 /// A batch that has a reply or has failed.
@@ -52,7 +52,7 @@ async fn send_request(
     limit: Duration,
 ) -> Result<Reply, Fault> {
     let mut time = SteppedTimeout::new(limit, runtime.now());
-    let mut has_begun_again = false;
+    let mut delays_by_dial = 0;
 
     loop {
         request.deadline = runtime.now().saturating_add(time.left);
@@ -74,8 +74,8 @@ async fn send_request(
             }
         };
 
-        if !has_begun_again && result.as_ref().is_err_and(is_delayed_by_dial) {
-            has_begun_again = true;
+        if delays_by_dial < MAX_DIAL_QUERIES && result.as_ref().is_err_and(is_delayed_by_dial) {
+            delays_by_dial += 1;
             time = SteppedTimeout::new(limit, runtime.now());
             continue;
         }

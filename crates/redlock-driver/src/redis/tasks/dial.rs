@@ -72,11 +72,19 @@ pub(super) async fn dial<R: Connect>(
         };
         let (connection, greeting) = guard_query::open_and_query(shared, open).await?;
 
+        let on_further_query = || {
+            if let Some(Greeting { took, .. }) = &greeting {
+                shared.input(|machine, now| machine.on_further_query(now, *took));
+            }
+        };
+
         // Replicas confirm by `WAIT`, which covers only the writes of its own connection.
         if replicas > 0 {
+            on_further_query();
             refuse_proxy_pool(&connection).await?;
         }
         let uptime = if options.settings.restart_guard.is_some() {
+            on_further_query();
             Some(query_uptime(&connection).await?)
         } else {
             None
