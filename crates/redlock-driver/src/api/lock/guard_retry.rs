@@ -58,7 +58,8 @@ pub(crate) async fn across_restart_guard<R: Runtime, T, E, F: Future<Output = Re
 }
 
 /// Waits until one of the nodes that have refused an acquire of `resource` takes acquires, or has
-/// lost its connection. Without a runtime it returns at once, and the next acquire fails.
+/// lost its connection. If another node has failed, it waits one `retry_delay` at most, because that
+/// node may be back sooner. Without a runtime it returns at once, and the next acquire fails.
 #[inline(never)]
 fn wait_for_guard<R: Runtime>(
     locks: &[Lock<R>],
@@ -81,13 +82,22 @@ fn wait_for_guard<R: Runtime>(
     let request = Request::guard_end(Arc::clone(resource), runtime.now());
     let nodes = lock.acquirer.context().nodes.iter();
     let mut ends = FuturesUnordered::new();
+    let mut has_other_failure = false;
     for (node, report) in nodes.zip(&failure.quorum.nodes) {
-        if let Outcome::Fault(fault) = &report.outcome
-            && fault.cause().problem() == Problem::Starting
-        {
-            ends.push(node.send_and_wait(&request));
+        match &report.outcome {
+            Outcome::Fault(fault) if fault.cause().problem() == Problem::Starting => {
+                ends.push(node.send_and_wait(&request));
+            }
+            Outcome::Fault(_) | Outcome::Silent { .. } => has_other_failure = true,
+            Outcome::Yes | Outcome::No | Outcome::NotAwaited => {}
         }
     }
+
+    let limit = match lock.config() {
+        Ok(config) if has_other_failure => config.retry_delay(),
+        _ => MAX_WAIT,
+    };
+    let deadline = runtime.now().saturating_add(limit);
 
     let _ = fork::spawn(lock.runtime(), async move {
         // While a slot of a cluster moves, the server that refuses is not the one that is asked here.
@@ -95,7 +105,7 @@ fn wait_for_guard<R: Runtime>(
             timeout::sleep(&runtime, PAUSE).await;
         }
 
-        ends.next().await;
+        timeout::timeout_at(&runtime, deadline, ends.next()).await;
         drop(waiting);
     });
     ended
