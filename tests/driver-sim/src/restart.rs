@@ -30,7 +30,7 @@ struct Case {
 
 fn cases() -> Vec<Case> {
     let mut cases = Vec::new();
-    for (nodes, distance) in [(1, 1), (1, 40), (3, 1), (3, 40)] {
+    for (nodes, distance) in [(1, 1), (1, 40), (1, 100), (3, 1), (3, 40)] {
         // Before and after the first probe, and around the first renewal.
         for held_for in [0, 499, 700, 9_900, 10_001] {
             for down_for in [1, 1_300, 5_100, 16_000] {
@@ -110,13 +110,52 @@ fn restart_without_the_guard_gives_two_holders() {
 
 #[test]
 fn release_replaces_a_connection_that_was_dropped_between_two_probes() {
+    // After the longer delays, a probe may be waiting on the dropped connection.
     for held_for in [1_100, 1_400, 7_300] {
-        simulate(1, 1, 1, async |world, managers| {
-            let lease = managers[0].lock("a").acquire().await.unwrap();
-            pause(held_for).await;
-            world.state().drop_packets(0, 0);
+        for delay in [0, 150, 300, 450] {
+            simulate(1, 1, 1, async |world, managers| {
+                let lease = managers[0].lock("a").acquire().await.unwrap();
+                pause(held_for).await;
+                world.state().drop_packets(0, 0);
+                pause(delay).await;
 
-            lease.release().await.unwrap();
+                lease.release().await.unwrap();
+            });
+        }
+    }
+}
+
+#[test]
+fn probes_of_a_far_server_open_no_connections() {
+    for distance in [60, 200] {
+        simulate(1, 1, distance, async |world, managers| {
+            let lock = managers[0].lock("a");
+            let lease = lock.acquire_within(duration(5_000)).await.unwrap();
+            let opened = world.state().links.len();
+
+            // The first renewal comes later.
+            pause(8_000).await;
+            assert_eq!(world.state().links.len(), opened, "{distance} ms away");
+            assert!(lease.is_valid());
         });
     }
+}
+
+#[test]
+fn call_does_not_wait_for_the_guard_of_one_node_once_the_others_reply() {
+    simulate(3, 1, 1, async |world, managers| {
+        {
+            let mut state = world.state();
+            state.has_faults = true;
+            state.begin_fault(NodeFault::RestartEmpty, 0, 1);
+            state.has_faults = false;
+            state.freeze(1, 700);
+        }
+        pause(2).await;
+
+        let begun = world.now();
+        let lock = managers[0].lock("a");
+        let _lease = lock.acquire_within(duration(5_000)).await.unwrap();
+        assert!(world.now() - begun < 1_500, "{} ms", world.now() - begun);
+    });
 }

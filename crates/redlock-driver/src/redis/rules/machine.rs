@@ -466,7 +466,8 @@ impl<S> NodeMachine<S> {
                 }
                 self.connect(now);
             }
-            // A dial, a test or a failover is under way already, or the node is closed.
+            Phase::TestingIdle(_) => self.hurry_postponed_dial(now),
+            // A dial or a failover is under way already, or the node is closed.
             _ => {}
         }
         self.silence.on_prepared();

@@ -375,6 +375,6 @@ impl<S> RestartState<S> {
 /// The pause between two queries during the guard, and while the server is loading its data.
 const QUERY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// For how long the server of a held lease may be quiet. The guard leaves time for that, a dial and
-/// two round trips.
+/// For how long the server of a held lease may be quiet. The guard leaves time for that, a probe
+/// without a reply, a dial and two round trips.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);

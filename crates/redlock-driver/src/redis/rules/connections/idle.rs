@@ -21,6 +21,8 @@ pub(crate) struct IdleTest {
     ends_at: Instant,
     dial_failure: Option<Cause>,
     has_probe: bool,
+    /// When the dial would have begun, while it is put off because no caller waits for the test.
+    postponed_dial: Option<Instant>,
 }
 
 impl IdleTest {
@@ -29,7 +31,18 @@ impl IdleTest {
             ends_at: now.saturating_add(CONNECT_TIMEOUT),
             dial_failure: None,
             has_probe: false,
+            postponed_dial: None,
         }
+    }
+
+    /// Notes that the dial which was planned for this time is put off.
+    pub(crate) const fn on_dial_postponed(&mut self, planned_at: Instant) {
+        self.postponed_dial = Some(planned_at);
+    }
+
+    /// Returns that time, once.
+    pub(crate) const fn take_postponed_dial(&mut self) -> Option<Instant> {
+        self.postponed_dial.take()
     }
 
     /// Queues a probe if this request must not be written before the end of the test. `is_urgent`

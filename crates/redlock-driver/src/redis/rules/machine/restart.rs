@@ -10,6 +10,7 @@ use crate::redis::connect::{Greeting, RunReply};
 use crate::redis::rules::info::InfoSupport;
 use crate::redis::rules::kind::NodeKind;
 use crate::redis::rules::outbox::{LeaveReason, Output};
+use crate::redis::rules::phase::Phase;
 use crate::redis::rules::pipeline::{EndedTry, Entry};
 use crate::redis::rules::requests::waiting::WaitingCursor;
 use crate::redis::rules::restart::RunQueryPlan;
@@ -119,8 +120,15 @@ impl<S> NodeMachine<S> {
     /// Leaves a connection on which a query of the guard has no reply in time. The calls that wait
     /// for the end of the guard then meet the outage.
     pub(crate) fn on_guard_query_late(&mut self, now: Instant, generation: u64) {
-        if self.connections.is_current(generation) && self.phase.is_up() {
+        if !self.connections.is_current(generation) {
+            return;
+        }
+
+        if self.phase.is_up() {
             self.disconnect(now, LeaveReason::Stalled);
+        } else {
+            // The connection is under test, and may pass. Without a query, its guard would not end.
+            self.plan_guard_query(now);
         }
     }
 
@@ -241,15 +249,49 @@ impl<S> NodeMachine<S> {
 
     /// Sends a probe if held leases need one. Without a connection, that causes a dial.
     pub(super) fn probe_for_restart(&mut self, now: Instant) {
-        if let Some(restarts) = &mut self.restarts
-            && let Some(probe) = restarts.poll_probe(now)
+        let Some(probe) = self.restarts.as_mut().and_then(|it| it.poll_probe(now)) else {
+            return;
+        };
+
+        let was_up = self.phase.is_up();
+        let idle_from = self.silence.idle_from();
+        self.probe(now, &probe);
+        self.silence.on_restart_probe(idle_from);
+
+        // An old connection is to be replaced anyway.
+        if was_up && !self.age.is_old(now) {
+            self.postpone_dial_of_probe(now);
+        }
+    }
+
+    /// Gives a probe that tests an idle connection more time than a call would have. Otherwise each
+    /// holder would dial twice a second while its server is far away or a little late.
+    fn postpone_dial_of_probe(&mut self, now: Instant) {
+        let later = now.saturating_add(PROBE_TEST_TIME);
+
+        if let Phase::TestingIdle(test) = &mut self.phase
+            && let Some(planned_at) = self.dialer.planned_at().filter(|at| *at < later)
         {
-            let idle_from = self.silence.idle_from();
-            self.probe(now, &probe);
-            self.silence.on_restart_probe(idle_from);
+            test.on_dial_postponed(planned_at);
+            self.dial_at(now, later);
+        }
+    }
+
+    /// Moves such a dial back to its usual time, because a call depends on the test.
+    #[cold]
+    pub(super) fn hurry_postponed_dial(&mut self, now: Instant) {
+        if let Phase::TestingIdle(test) = &mut self.phase
+            && let Some(at) = test.take_postponed_dial()
+            && self.dialer.planned_at().is_some()
+        {
+            self.dial_at(now, at);
         }
     }
 }
+
+/// How long the reply to a probe may take before the node dials. If the connection has died in a
+/// restart, half of the guard is then left for the restore.
+const PROBE_TEST_TIME: Duration = Duration::from_millis(500);
 
 /// The default operation timeout.
 const SLOW_QUERY: Duration = Duration::from_millis(500);
