@@ -200,7 +200,8 @@ impl Plan {
             {
                 45
             }
-            ConnectionKind::Stream | ConnectionKind::Multiplexed => 20,
+            // Each holder dials a silent server every 1.4 s, because that may have restarted.
+            ConnectionKind::Stream | ConnectionKind::Multiplexed => 25,
         }
     }
 

@@ -165,6 +165,11 @@ impl Deployment {
             }
             _ => choices.within(0..=100),
         };
+        // If the primary fails meanwhile, `acquire` takes that for a part of the failover, and waits.
+        {
+            let mut state = world.state();
+            state.delayed_until = state.delayed_until.max(state.now + until_elected);
+        }
         pause(until_elected).await;
         let until_named = if operation == Operation::SlowPromotion {
             6_000

@@ -22,6 +22,8 @@ pub(crate) struct Link {
     pub(crate) closed_by_client: bool,
     /// How many of its commands the server has executed.
     pub(crate) executed: u64,
+    /// Whether one of these has named a key.
+    pub(super) has_served: bool,
     /// When the client has last read bytes from it.
     pub(crate) read_at: Millis,
     /// When the last `WAIT` was lost.

@@ -83,8 +83,9 @@ impl State {
         if !self.links[link].is_cut {
             let at = self.next_reply_at(link);
 
-            // A call that has waited for the `INFO` of a dial may begin again when that arrives.
-            if bytes.windows(7).any(|part| part == b"run_id:") {
+            // A call that has waited for the query of a dial may begin again when a reply to that arrives.
+            let contains = |text: &[u8]| bytes.windows(text.len()).any(|part| part == text);
+            if contains(b"run_id:") || contains(b"redlock: open") {
                 self.delayed_until = self.delayed_until.max(at);
             }
             self.schedule(at, Event::Deliver(link, bytes));

@@ -34,6 +34,11 @@ impl State {
         );
         let words: Vec<_> = command.words.iter().map(String::as_str).collect();
         self.links[link].executed += 1;
+        self.links[link].has_served |= match words[..] {
+            ["EVAL" | "EVALSHA", _, keys, ..] => keys != "0",
+            [name, ..] => matches!(name, "SET" | "GET" | "PTTL" | "DELEX" | "DELIFEQ"),
+            [] => false,
+        };
         if let Some(reply) = self
             .execute_at_pod(link, &words)
             .or_else(|| self.execute_at_sentinel(link, &words))
@@ -79,7 +84,12 @@ impl State {
             }
             ["ROLE"] if self.now < server.read_only_until => format!("*1\r\n{}", bulk("slave")),
             ["ROLE"] => self.role_of_primary(link),
-            ["CLIENT", "ID"] => format!(":{link}\r\n"),
+            ["CLIENT", "ID"] => {
+                // This is a part of the dial too, after whose end a call may begin again.
+                let waits_until = self.now + self.scenario.timeout;
+                self.delayed_until = self.delayed_until.max(waits_until);
+                format!(":{link}\r\n")
+            }
             ["WAIT", wanted, _] => self.end_wait_for_replicas(link, wanted.parse().unwrap()),
             ["DELEX", ..] => "-ERR unknown command 'DELEX'\r\n".to_owned(),
             ["DELIFEQ", ..] if has_scripts => "-ERR unknown command 'DELIFEQ'\r\n".to_owned(),

@@ -109,5 +109,13 @@ impl Drop for Open {
         state.note_link(self.link, format_args!("closed"));
         state.links[self.link].closed_by_client = true;
         state.links[self.link].reader = None;
+
+        // If a connection was cut before it served anything, the client counts it as a failed dial
+        // when it finds that out, and may pause.
+        let link = &state.links[self.link];
+        if link.is_cut && !link.has_served {
+            let (client, node, now) = (link.client, link.node, state.now);
+            state.disturb(client, node, now);
+        }
     }
 }
