@@ -191,12 +191,6 @@ impl Plan {
     /// Returns how long after the end of the event the ordinary rate must be back.
     pub(super) const fn recovery_seconds(&self) -> u64 {
         match self.connection {
-            // The first calls carry the texts of the scripts, and holders dial while that backlog lasts.
-            _ if matches!((self.call, self.event), (Call::Queue, Event::ColdStart))
-                && !self.is_undersized() =>
-            {
-                15
-            }
             _ if !self.is_undersized() => 10,
             // The backlog grows until the second round of late replies.
             ConnectionKind::Own => 23,
@@ -209,18 +203,6 @@ impl Plan {
             // Each holder dials a silent server every 1.4 s, because that may have restarted.
             ConnectionKind::Stream | ConnectionKind::Multiplexed => 25,
         }
-    }
-
-    /// Returns how many connections a manager may open to a server until the ordinary rate must be back.
-    pub(super) fn most_connections(&self) -> f64 {
-        let silent_seconds = match (self.event, self.call) {
-            (Event::Stall | Event::LostReplies, _) => self.seconds,
-            (Event::ColdStart, Call::Queue) => self.recovery_seconds(),
-            _ => 0,
-        };
-
-        // Each holder dials a silent server every 1.4 s, whereas other managers may pause for 2 s.
-        10.0 + silent_seconds as f64 * (1.0 / 1.4 - 1.0 / 2.0)
     }
 
     /// Returns which share of the capacity must be served during the event, if that is a peak.
