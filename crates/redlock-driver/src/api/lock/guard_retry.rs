@@ -35,7 +35,10 @@ pub(crate) async fn across_restart_guard<R: Runtime, T, E, F: Future<Output = Re
             Err(failed) => failed,
         };
         let error = error_of(&mut failed);
-        let (Error::Starting(resource, failure), Some(first)) = (&*error, locks.first()) else {
+        let Error::Starting(resource, failure) = &*error else {
+            return Err(failed);
+        };
+        let Some(first) = locks.first() else {
             return Err(failed);
         };
 
