@@ -180,7 +180,7 @@ impl FakeServer {
         }
     }
 
-    pub(super) fn client() -> redis::Client {
+    pub(crate) fn client() -> redis::Client {
         redis::Client::open("redis://user:hunter2@127.0.0.1:1").unwrap()
     }
 

@@ -33,7 +33,8 @@ impl OverloadReporter {
         // caller must learn of that cause.
         for (index, (node, report)) in nodes.iter().zip(&mut failure.quorum.nodes).enumerate() {
             if is_overloaded(&report.outcome)
-                && let Some(cause) = outage(now, node, refusals.state(now, index))
+                && let Some(cause) =
+                    outage(now, node).or_else(|| refusals.replica_pause(now, index))
             {
                 report.outcome = Outcome::Fault(Fault::NotExecuted(cause));
             }
@@ -73,16 +74,10 @@ pub(crate) fn is_overload(failure: &NotAcquired) -> bool {
     with_room.count() < failure.quorum.required
 }
 
-/// Returns why a node is down, or why its replicas do not confirm.
-fn outage(now: Instant, node: &Node, refusal: Option<NodeState>) -> Option<Cause> {
-    if let Some((NodeState::Down { cause, .. }, _)) = node.health(now) {
-        return Some(cause);
-    }
-
-    match refusal {
-        Some(NodeState::Down { cause, .. }) if cause.kind() == CauseKind::NotReplicated => {
-            Some(cause)
-        }
+/// Returns why a node is down.
+fn outage(now: Instant, node: &Node) -> Option<Cause> {
+    match node.health(now)? {
+        (NodeState::Down { cause, .. }, _) => Some(cause),
         _ => None,
     }
 }
