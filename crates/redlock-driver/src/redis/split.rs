@@ -106,8 +106,11 @@ impl SplitSearch {
         // Behind a balancer, all servers have one address.
         let mut servers = BTreeSet::new();
         for (address, connection) in &with_key {
-            let text = match timeout_at(runtime, deadline, query_uptime(connection)).await {
-                Some(Ok(Uptime::Known(run_id, _))) => format!("{address} with the run_id {run_id}"),
+            let text = match timeout_at(runtime, deadline, query_uptime(runtime, connection)).await
+            {
+                Some(Ok(Uptime::Known { run_id, .. })) => {
+                    format!("{address} with the run_id {run_id}")
+                }
                 _ => address.to_string(),
             };
             servers.insert(text);

@@ -37,7 +37,7 @@ impl RestartGuard {
         let run = server.restarts();
         if self.server_run.replace(run) != Some(run) {
             self.quarantine
-                .observe(local, &run.to_string(), server.uptime(now));
+                .observe(local, local, &run.to_string(), server.uptime(now));
         }
         (run, self.quarantine.check(local, intent))
     }

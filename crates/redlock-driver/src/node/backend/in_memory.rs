@@ -69,7 +69,7 @@ impl<R: Runtime> InMemory<R> {
         });
         if known.run != Some(run) {
             known.run = Some(run);
-            known.quarantine.observe(now, &run.to_string(), uptime);
+            known.quarantine.observe(now, now, &run.to_string(), uptime);
         }
 
         request.check(&known.quarantine, now)

@@ -3,15 +3,20 @@
 use std::time::Duration;
 
 use redis::{Value, cmd};
-use redlock_core::Cause;
+use redlock_core::{Cause, Instant};
 
 use crate::redis::codec;
 use crate::redis::socket::Connection;
+use crate::runtime::Runtime;
 
 /// What a server says about its last restart.
 pub(crate) enum Uptime {
-    /// The id of its run, and the least time for which it has been running.
-    Known(String, Duration),
+    Known {
+        run_id: String,
+        /// The least time for which it has been running.
+        age: Duration,
+        asked_at: Instant,
+    },
     /// Why the uptime is not known. Such a server does not vote.
     Unknown(String),
 }
@@ -20,7 +25,11 @@ pub(crate) enum Uptime {
 ///
 /// # Errors
 /// The cause, if the connection broke.
-pub(crate) async fn query_uptime(connection: &impl Connection) -> Result<Uptime, Cause> {
+pub(crate) async fn query_uptime(
+    runtime: &impl Runtime,
+    connection: &impl Connection,
+) -> Result<Uptime, Cause> {
+    let asked_at = runtime.now();
     let reply = connection
         .call(cmd("INFO").arg("server").to_owned())
         .await
@@ -40,7 +49,11 @@ pub(crate) async fn query_uptime(connection: &impl Connection) -> Result<Uptime,
     };
 
     Ok(match info.as_deref().map(codec::uptime) {
-        Ok(Ok((run_id, uptime))) => Uptime::Known(run_id.to_owned(), uptime),
+        Ok(Ok((run_id, age))) => Uptime::Known {
+            run_id: run_id.to_owned(),
+            age,
+            asked_at,
+        },
         // Dragonfly and Kvrocks do not send these fields.
         Ok(Err(field)) => Uptime::Unknown(format!(
             "the server's INFO has no {field}, without which restart_guard cannot be kept: leave restart_guard out, or \

@@ -70,7 +70,11 @@ impl HealthReporter {
         };
 
         match uptime {
-            Uptime::Known(run_id, uptime) => quarantine.observe(now, &run_id, uptime),
+            Uptime::Known {
+                run_id,
+                age,
+                asked_at,
+            } => quarantine.observe(asked_at, now, &run_id, age),
             Uptime::Unknown(reason) => quarantine.observe_unknown(reason),
         }
         self.tracker.set_quarantine(now, quarantine);
@@ -158,7 +162,12 @@ mod tests {
     #[test]
     fn restart_guard_counts_from_the_start_of_the_server() {
         let mut health = HealthReporter::new(Arc::default(), Some(Duration::from_secs(3)));
-        health.on_uptime(at(0), Uptime::Known("id".into(), Duration::from_secs(1)));
+        let uptime = Uptime::Known {
+            run_id: "id".into(),
+            age: Duration::from_secs(1),
+            asked_at: at(0),
+        };
+        health.on_uptime(at(0), uptime);
 
         let quarantine = health.quarantine().unwrap();
         set(1, 1).check(quarantine, at(1_999)).unwrap_err();

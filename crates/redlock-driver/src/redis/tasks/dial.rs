@@ -85,7 +85,7 @@ pub(super) async fn dial<R: Connect>(
         }
         let uptime = if options.settings.restart_guard.is_some() {
             on_further_query();
-            Some(query_uptime(&connection).await?)
+            Some(query_uptime(runtime, &connection).await?)
         } else {
             None
         };
@@ -189,8 +189,8 @@ async fn run_id(
     limit: Duration,
 ) -> Option<String> {
     let deadline = runtime.now().saturating_add(limit);
-    match timeout::timeout_at(runtime, deadline, query_uptime(connection)).await? {
-        Ok(Uptime::Known(run_id, _)) => Some(run_id),
+    match timeout::timeout_at(runtime, deadline, query_uptime(runtime, connection)).await? {
+        Ok(Uptime::Known { run_id, .. }) => Some(run_id),
         Ok(Uptime::Unknown(_)) | Err(_) => None,
     }
 }
@@ -210,12 +210,13 @@ pub(super) async fn watch_uptime<R: Connect>(
     loop {
         timeout::sleep(runtime, QUERY_INTERVAL).await;
         let deadline = runtime.now().saturating_add(QUERY_TIMEOUT);
-        let reply = timeout::timeout_at(runtime, deadline, query_uptime(&connection)).await;
+        let reply =
+            timeout::timeout_at(runtime, deadline, query_uptime(runtime, &connection)).await;
         let Some(Ok(uptime)) = reply else {
             continue;
         };
 
-        let is_known = matches!(uptime, Uptime::Known(..));
+        let is_known = matches!(uptime, Uptime::Known { .. });
         shared.input(|machine, now| machine.on_uptime(now, generation, uptime));
         if is_known {
             return;
