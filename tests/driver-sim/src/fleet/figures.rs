@@ -72,7 +72,7 @@ impl Figures {
                 "deletes",
                 !takes_leases || plan.is_undersized() || deletes <= 2.0,
             ),
-            ("connections", connections <= 10.0),
+            ("connections", connections <= plan.most_connections()),
         ];
         let failed: Vec<_> = checks
             .iter()

@@ -190,7 +190,12 @@ impl Plan {
 
     /// Returns how long after the end of the event the ordinary rate must be back.
     pub(super) const fn recovery_seconds(&self) -> u64 {
+        let starts_workers = matches!((self.call, self.event), (Call::Queue, Event::ColdStart));
+
         match self.connection {
+            // Once the workers have caught up, they all join the line and send its script, which
+            // fails calls for a second. The holders' dials during the start leave them more items.
+            _ if starts_workers && !self.is_undersized() => 15,
             _ if !self.is_undersized() => 10,
             // The backlog grows until the second round of late replies.
             ConnectionKind::Own => 23,
@@ -203,6 +208,19 @@ impl Plan {
             // Each holder dials a silent server every 1.4 s, because that may have restarted.
             ConnectionKind::Stream | ConnectionKind::Multiplexed => 25,
         }
+    }
+
+    /// Returns how many connections a manager may open to a server, until the rate must be back.
+    pub(super) fn most_connections(&self) -> f64 {
+        // A queue has a connection of its own. Beside that, each holder dials a silent server every
+        // 1.4 s, because that may have restarted.
+        let silent_seconds = match (self.call, self.event) {
+            (Call::Queue, Event::Stall) => self.seconds,
+            // The texts of the workers' scripts keep the server behind for about this long.
+            (Call::Queue, Event::ColdStart) => 6,
+            _ => 0,
+        };
+        10.0 + silent_seconds as f64 / 1.4
     }
 
     /// Returns which share of the capacity must be served during the event, if that is a peak.
