@@ -52,9 +52,10 @@ impl Deployment {
         Ok(Self::behind_links([Server::start()].into()))
     }
 
-    /// Starts a server behind a link that a few dozen new processes a second fill.
+    /// Starts a server behind a link that takes 100 processes with a lease, and about 80 new ones a
+    /// second.
     pub(super) fn for_processes() -> Result<Self, Failure> {
-        Self::with_link_rate(LINK_RATE / 10)
+        Self::with_link_rate(LINK_RATE / 3)
     }
 
     /// Starts a server behind a link for about 2,000 cycles a second.
