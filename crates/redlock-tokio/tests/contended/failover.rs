@@ -355,8 +355,7 @@ async fn shard_that_is_cut_off_grants_nothing_and_goes_on_once_its_cluster_has_r
     };
 
     // A replica is listed once its primary has heard that it has got a write.
-    let manager = manager(&cluster.url());
-    cycle(&manager, "payout").await;
+    cycle(&manager(&cluster.url()), "payout").await;
     wait_until("the primary lists its replica", HANG_LIMIT, || {
         let slots: redis::Value = cmd("CLUSTER")
             .arg("SLOTS")
@@ -365,6 +364,10 @@ async fn shard_that_is_cut_off_grants_nothing_and_goes_on_once_its_cluster_has_r
         format!("{slots:?}").contains(&format!("int({})", replica.port()))
     });
     set_node_timeout("600000");
+
+    // The first manager may have ruled out the replica while it was not listed.
+    let manager = manager(&cluster.url());
+    cycle(&manager, "payout").await;
 
     let others = || {
         cluster
