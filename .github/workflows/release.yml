@@ -23,7 +23,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: sudo apt-get update && sudo apt-get install -y musl-tools redis-server
-      - run: rustup toolchain install 1.95 --profile minimal --target ${{ matrix.target }} && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal --target ${{ matrix.target }} && rustup default 1.100
       - run: cargo xtask dist
       - name: Check that the tag names this version
         run: test -f "target/dist/redlock-${GITHUB_REF_NAME#v}-${{ matrix.target }}.tar.gz"

@@ -1,5 +1,7 @@
 //! Reads tables and examples of the documentation.
 
+#![allow(clippy::expect_used, reason = "a test fails by panicking")]
+
 use std::fs;
 use std::sync::LazyLock;
 
@@ -33,7 +35,6 @@ pub fn table(page: &str) -> Vec<Vec<String>> {
 ///
 /// # Panics
 /// If the column or a cell is missing.
-#[expect(clippy::expect_used, reason = "a test fails by panicking")]
 pub fn column(page: &str, name: &str) -> Vec<(String, String)> {
     let rows = table(page);
     let index = rows[0]
@@ -50,7 +51,6 @@ pub fn column(page: &str, name: &str) -> Vec<(String, String)> {
 ///
 /// # Panics
 /// If the page has another number of commands, so that a new one fails the tests until they name it.
-#[expect(clippy::expect_used, reason = "a test fails by panicking")]
 pub fn commands<const N: usize>(page: &str) -> [(&str, &str); N] {
     let blocks = code_blocks(page).filter(|(language, _)| *language == "console");
     let commands = blocks
@@ -90,7 +90,6 @@ fn maintenance() -> &'static str {
 }
 
 /// Reads a page at run time, so that an edit does not rebuild all tests.
-#[expect(clippy::expect_used, reason = "a test fails by panicking")]
 fn read(page: &str) -> String {
     const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
     let path = format!("{DOCS}/{page}");
@@ -101,7 +100,6 @@ fn read(page: &str) -> String {
 ///
 /// # Panics
 /// If there is no such command.
-#[expect(clippy::expect_used, reason = "a test fails by panicking")]
 pub fn acl_rules(start: &str) -> &'static str {
     let mut commands = operations()
         .lines()
@@ -115,7 +113,6 @@ pub fn acl_rules(start: &str) -> &'static str {
 ///
 /// # Panics
 /// If there is no such heading.
-#[expect(clippy::expect_used, reason = "a test fails by panicking")]
 pub fn section(heading: &str) -> &'static str {
     let (_, rest) = [operations(), maintenance()]
         .iter()
@@ -128,7 +125,6 @@ pub fn section(heading: &str) -> &'static str {
 ///
 /// # Panics
 /// If there is none.
-#[expect(clippy::expect_used, reason = "a test fails by panicking")]
 pub fn block(heading: &str) -> &'static str {
     let (_, code) = code_blocks(section(heading)).next().expect(heading);
     code.trim()
@@ -138,7 +134,6 @@ pub fn block(heading: &str) -> &'static str {
 ///
 /// # Panics
 /// If it has another number of them, so that a new one fails the tests until they send it.
-#[expect(clippy::expect_used, reason = "a test fails by panicking")]
 pub fn steps<const N: usize>(heading: &str) -> [&'static str; N] {
     let mut paragraphs = section(heading).split("\n\n");
     let list = paragraphs
@@ -156,7 +151,6 @@ pub fn steps<const N: usize>(heading: &str) -> [&'static str; N] {
 ///
 /// # Panics
 /// If the user is not documented.
-#[expect(clippy::expect_used, reason = "a test fails by panicking")]
 pub fn user_line(user: &str) -> String {
     let start = format!("ACL SETUSER {user} on >PASSWORD ~lock:* ");
     let command = operations().lines().find(|line| line.starts_with(&start));

@@ -80,6 +80,7 @@ pub(super) async fn loss_is_heard_by_all<R: Runtime>(runtime: R) -> Outcome {
     let mut heard = Vec::new();
     for _ in 0..5 {
         let (sender, receiver) = oneshot::channel();
+        #[expect(clippy::redundant_clone, reason = "a clone must be notified too")]
         let lost = lease.lost().clone();
         let listen = async move {
             let _ = sender.send(lost.await);

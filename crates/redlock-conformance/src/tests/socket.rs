@@ -121,7 +121,7 @@ impl Connect for Dialler {
             };
             // The connection is in use, so it must not be shut down.
             attempt.stream.lock().unwrap().take();
-            *only.lock().unwrap() = Some(socket.clone()).filter(|_| flaw == SocketFlaw::DialsOnce);
+            *only.lock().unwrap() = (flaw == SocketFlaw::DialsOnce).then(|| socket.clone());
             if flaw == SocketFlaw::NeverCloses {
                 mem::forget(socket.clone());
             }

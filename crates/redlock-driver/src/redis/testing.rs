@@ -410,7 +410,7 @@ impl FakeConnection {
             let _ = sender.send(Ok(Value::Int(0)));
             return receiver;
         }
-        let sender = Some(sender).filter(|_| !self.broken);
+        let sender = (!self.broken).then_some(sender);
         server.connections[self.number].push(FakeCall {
             words,
             reply: sender,

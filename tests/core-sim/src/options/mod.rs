@@ -247,9 +247,7 @@ impl Options {
                 self.network.straggler = 200;
             }
             Mode::ExcessDrift => {
-                for server in &mut self.servers {
-                    *server = 300_000;
-                }
+                self.servers.fill(300_000);
                 for client in &mut self.clients {
                     client.clock = Clock::new(0, -300_000);
                 }

@@ -58,7 +58,7 @@ async fn contend(
 fn lock_other_names(world: &World, client: usize, manager: &Manager<Simulated>) {
     let (tasks, manager) = (world.clone(), manager.clone());
     world.spawn(async move {
-        for number in 0_u64.. {
+        for number in 0..u64::MAX {
             let lock = manager.lock(format!("other:{client}:{number}"));
             tasks.spawn(async move { lock.acquire().await.unwrap().release().await.unwrap() });
             pause(4).await;

@@ -82,7 +82,7 @@ impl Schedule {
             schedule.step();
         }
         schedule.finish();
-        schedule.ended.drain(..).collect()
+        std::mem::take(&mut schedule.ended)
     }
 
     fn step(&mut self) {

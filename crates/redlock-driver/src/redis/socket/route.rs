@@ -16,7 +16,6 @@ pub type LookUp = BoxFuture<'static, io::Result<Vec<SocketAddr>>>;
 
 /// Asks the resolver of the system for the addresses of a host. For the adapters of this workspace,
 /// and not part of the API.
-#[must_use]
 pub fn system_look_up(host: &str, port: u16) -> LookUp {
     let address = (host.to_owned(), port);
     Box::pin(async move {

@@ -162,7 +162,7 @@ impl Quota {
         let one_less = |left: usize| left.checked_sub(1);
         let taken = self
             .0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
         taken.is_ok()
     }
 }

@@ -8,17 +8,6 @@ use crate::cargo::output;
 
 /// Returns the path of the program that has the name of its package. Fetches it if it is not in the cache.
 pub(crate) fn install(package: &str, version: &str) -> Result<PathBuf, String> {
-    Ok(environment(package, &[], version)?
-        .join("bin")
-        .join(package))
-}
-
-/// Returns the prefix in which a package and these others of the same version are installed.
-pub(crate) fn environment(
-    package: &str,
-    others: &[String],
-    version: &str,
-) -> Result<PathBuf, String> {
     let cache = Cache::of_the_environment()?;
     let folder = cache.folder(&format!("conda-{package}-{version}"), |folder| {
         output(Command::new("micromamba").arg("--version")).map_err(|reason| {
@@ -43,7 +32,7 @@ pub(crate) fn environment(
             .arg("--prefix")
             .arg(folder.join("env"))
             .arg(format!("{package}=={version}"));
-        output(command.args(others.iter().map(|other| format!("{other}=={version}")))).map(drop)
+        output(&mut command).map(drop)
     })?;
-    Ok(folder.join("env"))
+    Ok(folder.join("env/bin").join(package))
 }

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 pub(crate) use cache::Cache;
 use catalogue::{DEFAULT_VALKEY, ETCD, POSTGRES, PROMTOOL, REDIS, SERVICES, VALKEY};
 pub(crate) use catalogue::{Entry, EntryKind, select};
-pub(crate) use conda::{environment as conda_environment, install as conda_install};
+pub(crate) use conda::install as conda_install;
 pub(crate) use program::Program;
 
 /// The servers that the tests run against.
