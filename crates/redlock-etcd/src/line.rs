@@ -7,7 +7,6 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -221,7 +220,7 @@ impl Lines {
         key: &Arc<str>,
         is_first: &Sender<bool>,
         lease: &Sender<Option<i64>>,
-    ) -> Option<Infallible> {
+    ) -> Option<!> {
         // A user without the permission for the places is refused before the first write.
         self.cluster.call(&places(key), self.end()).await.ok()?;
         let ttl = Ttl::new(PLACE_TTL).ok()?;
@@ -243,12 +242,7 @@ impl Lines {
 
     /// Creates a place with this etcd lease, and reports when it has become the first. Returns only
     /// after an error. The result is always `None`: the `Option` is only there for `?`.
-    async fn hold_place(
-        &self,
-        key: &Arc<str>,
-        lease: i64,
-        is_first: &Sender<bool>,
-    ) -> Option<Infallible> {
+    async fn hold_place(&self, key: &Arc<str>, lease: i64, is_first: &Sender<bool>) -> Option<!> {
         let place = [place(key, lease).into()];
         let place_to_delete = None;
         let created = self

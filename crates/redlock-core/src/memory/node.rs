@@ -254,12 +254,9 @@ impl MemoryNode {
     /// Call it until it returns `None`.
     pub fn poll(&mut self, now: Instant) -> Option<(u64, Result<Reply, Fault>)> {
         self.run_until(now);
-        if self.replies.front()?.due > now {
-            return None;
-        }
-        self.replies
-            .pop_front()
-            .map(|reply| (reply.ticket, reply.result))
+
+        let reply = self.replies.pop_front_if(|reply| reply.due <= now)?;
+        Some((reply.ticket, reply.result))
     }
 
     /// Returns when to [`poll`](Self::poll) next, if no other method is called before. Returns
@@ -306,10 +303,10 @@ impl MemoryNode {
     }
 
     fn next_request(&mut self, now: Instant) -> Option<Request> {
-        if self.faults.hangs_until.is_some() || self.requests.front()?.due > now {
+        if self.faults.hangs_until.is_some() {
             return None;
         }
-        self.requests.pop_front()
+        self.requests.pop_front_if(|request| request.due <= now)
     }
 
     fn queue_reply(&mut self, request: Request, reply: Reply) {

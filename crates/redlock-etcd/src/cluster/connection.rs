@@ -1,6 +1,5 @@
 //! One connection to a member: to which cluster it leads, and whether it gives replies.
 
-use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -151,7 +150,7 @@ impl Connection {
         let reply = tokio::select! {
             biased;
             reply = waiting.reply.insert(call) => reply.map_err(TryError::from),
-            never = self.count_silence(sent_at, due) => match never {},
+            never = self.count_silence(sent_at, due) => never,
         };
         waiting.reply = None;
 
@@ -179,12 +178,12 @@ impl Connection {
         let since = self.runtime.now();
         tokio::select! {
             _ = timeout(MAX_WAIT_FOR_READ, dropped.changed()) => {}
-            never = self.count_silence(since, due) => match never {},
+            never = self.count_silence(since, due) => never,
         }
     }
 
     /// Adds to the silence for as long as a request waits.
-    async fn count_silence(&self, sent_at: Instant, due: Option<Instant>) -> Infallible {
+    async fn count_silence(&self, sent_at: Instant, due: Option<Instant>) -> ! {
         let mut now = sent_at;
 
         loop {

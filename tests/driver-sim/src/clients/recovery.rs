@@ -236,8 +236,8 @@ pub(crate) async fn wait_in_line(
     let idle = if dead > 0 { 1_700 } else { 0 } + 2 * timeout;
     let is_right = times.len() == locks.len() - usize::from(gives_up < waiters.len() as u64)
         && times
-            .windows(2)
-            .all(|pair| (pair[0]..=pair[0] + idle).contains(&pair[1]));
+            .array_windows()
+            .all(|&[time, next]| (time..=time + idle).contains(&next));
     world.state().require(
         "line",
         is_right,

@@ -7,9 +7,9 @@ use rustix::time::{ClockId, clock_gettime};
 /// Returns the time since a point that is the same for all processes. As for a lease, it includes
 /// suspension.
 pub(super) fn now() -> Duration {
-    #[cfg(target_os = "linux")]
-    let clock = ClockId::Boottime;
-    #[cfg(not(target_os = "linux"))]
-    let clock = ClockId::Monotonic;
+    let clock = cfg_select! {
+        target_os = "linux" => ClockId::Boottime,
+        _ => ClockId::Monotonic,
+    };
     clock_gettime(clock).try_into().unwrap_or_default()
 }

@@ -9,8 +9,8 @@ pub(super) fn check(sources: &Sources, root: &str) -> Vec<String> {
         "const", "enum", "fn", "mod", "static", "struct", "trait", "type",
     ];
     let is_own = |name: &str| {
-        own.windows(2)
-            .any(|pair| keywords.contains(&&*pair[0]) && pair[1] == name)
+        own.array_windows()
+            .any(|[word, next]| keywords.contains(&word.as_str()) && next == name)
     };
     let mut errors = Vec::new();
     for (file, source) in sources.iter().filter(|(file, _)| *file != root) {

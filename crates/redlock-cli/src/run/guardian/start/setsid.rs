@@ -37,8 +37,8 @@ impl Setsid {
         let words: Vec<_> = line.split_whitespace().collect();
         let options = ["-f", "--fork", "-w", "--wait"];
         let has_option = words
-            .windows(2)
-            .any(|pair| Path::new(pair[0]).ends_with(NAME) && options.contains(&pair[1]));
+            .array_windows()
+            .any(|[word, next]| Path::new(word).ends_with(NAME) && options.contains(next));
 
         if has_option {
             Self::Explicit
