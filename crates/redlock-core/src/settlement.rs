@@ -350,6 +350,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(1);
 
 #[cfg(test)]
 mod tests {
+    use core::assert_matches;
+
     use super::*;
 
     const LONGEST: Duration = Duration::from_millis(200);
@@ -373,8 +375,9 @@ mod tests {
     fn failure_after_the_end_starts_no_further_acquire() {
         let end = Instant::from_epoch(Duration::from_millis(100));
         let mut settlement = Settlement::new(1, Duration::from_millis(200), end, 1);
-        assert!(
-            matches!(settlement.start(Instant::EPOCH), SettlementStep::Acquire { until, .. } if until < end)
+        assert_matches!(
+            settlement.start(Instant::EPOCH),
+            SettlementStep::Acquire { until, .. } if until < end
         );
         assert_eq!(settlement.clone().refused(end, 0), SettlementStep::Failed);
         assert_eq!(settlement.acquired(end, 0), SettlementStep::Done);
@@ -419,7 +422,7 @@ mod tests {
         assert_eq!(settlement.resume_at(at(0)), at(0));
         for part in 0..2 {
             let step = settlement.acquired(at(1), part);
-            assert!(matches!(step, SettlementStep::Acquire { parts, .. } if parts == [part + 1]));
+            assert_matches!(step, SettlementStep::Acquire { parts, .. } if parts == [part + 1]);
         }
         assert_eq!(settlement.acquired(at(1), 2), SettlementStep::Done);
     }

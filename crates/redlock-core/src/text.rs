@@ -61,6 +61,8 @@ pub fn with_address(text: &str, node: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use core::assert_matches;
+
     use super::*;
 
     #[test]
@@ -71,10 +73,7 @@ mod tests {
             r#"C:\new "x" 'y'"#,
             "Grüße, 世界 👩‍🚀",
         ] {
-            assert!(
-                matches!(printable(text), Cow::Borrowed(same) if same == text),
-                "{text}"
-            );
+            assert_matches!(printable(text), Cow::Borrowed(same) if same == text, "{text}");
         }
     }
 

@@ -10,6 +10,7 @@
     reason = "a test fails by panicking"
 )]
 
+use std::assert_matches;
 use std::time::Duration;
 
 use redlock_tests::harness::{HANG_LIMIT, Server, Stopwatch, may_shift_clocks};
@@ -131,10 +132,7 @@ async fn single_node_with_its_clock_ahead_allows_two_holders_with_ordered_tokens
     assert!(lease.is_valid(), "the first holder does not know yet");
     assert!(other.fencing_token() > lease.fencing_token());
     let result = lease.extend(TTL).await.unwrap_err();
-    assert!(
-        matches!(&result, Error::LockLost(lost) if lost.reason == LossReason::Refused),
-        "{result}"
-    );
+    assert_matches!(&result, Error::LockLost(lost) if lost.reason == LossReason::Refused);
     assert!(other.is_valid());
     assert_eq!(
         nodes[0].get("single"),

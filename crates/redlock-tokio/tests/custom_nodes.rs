@@ -2,6 +2,7 @@
 
 #![allow(clippy::expect_used, reason = "a test fails by panicking")]
 
+use std::assert_matches;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -112,10 +113,7 @@ async fn lock_and_fencing_key_must_share_a_cluster_slot() {
         .acquire()
         .await
         .unwrap_err();
-    assert!(
-        matches!(refused, Error::Config(ConfigError::CrossSlot { .. })),
-        "{refused}"
-    );
+    assert_matches!(refused, Error::Config(ConfigError::CrossSlot { .. }));
     let message = refused.to_string();
     assert!(
         message.contains(&plain) && message.contains(&fence) && message.contains("{tag}"),
@@ -150,10 +148,7 @@ async fn connection_from_a_function_is_replaced_when_it_breaks_or_falls_silent()
         }
     });
     let unprovable = Manager::single(node.clone(), Config::builder().replicas(1).build().unwrap());
-    assert!(matches!(
-        unprovable,
-        Err(ConfigError::ReplicasUnsupported { .. })
-    ));
+    assert_matches!(unprovable, Err(ConfigError::ReplicasUnsupported { .. }));
     let manager = Manager::single(node, Config::default()).unwrap();
     for (fault, connections) in [
         Relay::reset_all,

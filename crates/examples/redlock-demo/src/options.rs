@@ -41,6 +41,8 @@ impl Options {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn parse(line: &str) -> Result<Options, String> {
@@ -55,7 +57,7 @@ mod tests {
     #[test]
     fn the_default_is_five_simulated_nodes() {
         let nodes = parse("").unwrap().nodes();
-        assert!(matches!(nodes, Nodes::Memory(servers) if servers.len() == 5));
+        assert_matches!(nodes, Nodes::Memory(servers) if servers.len() == 5);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! One lease, used by one thread or by several.
 
+use std::assert_matches;
 use std::env;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
@@ -29,7 +30,7 @@ fn lease_is_acquired_extended_and_released() {
         ),
         ("orders:42", Some(1))
     );
-    assert!(matches!(lock.try_acquire(), Err(Error::NotAcquired(_))));
+    assert_matches!(lock.try_acquire(), Err(Error::NotAcquired(_)));
     lease.extend(3 * HANG).unwrap();
     assert!(lease.is_valid() && lease.valid_for() > HANG);
     lease.release().unwrap();
@@ -128,10 +129,7 @@ fn close_ends_the_wait_of_other_threads() {
     }
     manager.close();
     assert!(waiter.join().unwrap().is_err());
-    assert!(matches!(
-        manager.lock("other").acquire(),
-        Err(Error::Closed)
-    ));
+    assert_matches!(manager.lock("other").acquire(), Err(Error::Closed));
 }
 
 /// The test runs itself in a new process, because other tests start the background thread.
@@ -153,10 +151,7 @@ fn manager_closed_before_its_first_use_stays_closed() {
     }
     let (_server, manager) = server();
     manager.close();
-    assert!(matches!(
-        manager.lock("report").acquire(),
-        Err(Error::Closed)
-    ));
+    assert_matches!(manager.lock("report").acquire(), Err(Error::Closed));
 }
 
 /// Each runtime has one thread. A call that needed that runtime would hang.
@@ -217,7 +212,7 @@ fn one_of_several_resources_is_locked() {
     let mut resources = leases.each_ref().map(redlock_blocking::Lease::resource);
     resources.sort_unstable();
     assert_eq!(resources, ["gpu:0", "gpu:1"]);
-    assert!(matches!(any.try_acquire(), Err(Error::NotAcquired(failure)) if failure.is_taken()));
+    assert_matches!(any.try_acquire(), Err(Error::NotAcquired(failure)) if failure.is_taken());
     drop(leases);
     assert!(
         any.run(|lease| lease.resource().starts_with("gpu:"))

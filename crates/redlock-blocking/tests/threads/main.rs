@@ -8,6 +8,7 @@ mod lease;
 mod listener;
 mod several;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use redlock_blocking::{BackgroundThread, Config, Error, Manager, MemoryServer};
@@ -48,7 +49,7 @@ fn lease_outlives_its_manager_when_it_is_handed_over() {
             .get(),
         2
     );
-    assert!(matches!(lock.take_over(&ticket), Err(Error::LockLost(_))));
+    assert_matches!(lock.take_over(&ticket), Err(Error::LockLost(_)));
 }
 
 #[test]

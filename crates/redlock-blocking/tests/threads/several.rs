@@ -1,5 +1,6 @@
 //! Several resources: all of them, or one of them.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use redlock_blocking::{Error, Lease, LeaseEnd, Locks, LocksRunError, MemoryServer};
@@ -25,10 +26,7 @@ fn leases_are_extended_and_released_together() {
         ["b", "a"]
     );
     assert_eq!(leases[1].require_fencing_token().unwrap().get(), 1);
-    assert!(matches!(
-        leases[0].require_fencing_token(),
-        Err(Error::Config(_))
-    ));
+    assert_matches!(leases[0].require_fencing_token(), Err(Error::Config(_)));
     leases[0].extend(3 * HANG).unwrap();
     assert!(leases.is_valid() && leases.valid_for() < HANG);
     leases.extend(3 * HANG).unwrap();
@@ -56,16 +54,14 @@ fn loss_of_one_lease_is_the_loss_of_all() {
     let outcome = both.run(|leases| {
         assert!(second.remove("a"));
         assert_eq!(leases.extend(HANG).unwrap_err().part, 1);
-        assert!(matches!(
+        assert_matches!(
             leases.lost().wait_for(Duration::ZERO),
             Some(LeaseEnd::Lost(_))
-        ));
+        );
         assert!(!leases.is_valid() && leases[0].is_valid());
         leases.check().unwrap_err().part
     });
-    assert!(
-        matches!(outcome, Err(LocksRunError::LostMeanwhile { lost, done: 1 }) if lost.part == 1)
-    );
+    assert_matches!(outcome, Err(LocksRunError::LostMeanwhile { lost, done: 1 }) if lost.part == 1);
     assert_eq!(first.get("b"), None);
 }
 
@@ -78,7 +74,7 @@ fn lease_that_is_kept_alone_keeps_its_manager_and_is_watched() {
     kept.extend(HANG).unwrap();
     assert_eq!(lost.wait_for(Duration::ZERO), None);
     drop(kept);
-    assert!(matches!(lost.wait(), LeaseEnd::Lost(_)));
+    assert_matches!(lost.wait(), LeaseEnd::Lost(_));
 }
 
 #[test]
@@ -104,5 +100,5 @@ fn run_within_waits_longer_than_the_attempts_last() {
             .run_within(HANG, Lease::is_valid)
             .unwrap()
     );
-    assert!(matches!(lock.try_acquire(), Err(Error::NotAcquired(_))));
+    assert_matches!(lock.try_acquire(), Err(Error::NotAcquired(_)));
 }

@@ -1,5 +1,6 @@
 //! One worker process that is restarted when it dies, and an item that ends it.
 
+use std::assert_matches;
 use std::process::{self, Child, Command, Stdio};
 use std::time::Duration;
 use std::{env, thread};
@@ -73,10 +74,7 @@ async fn run(tasks: usize, number: usize) -> Duration {
         let counts = queue.counts().await.unwrap();
         if counts.ready + counts.later + counts.claimed == 0 {
             let failed = queue.failed(99).await.unwrap();
-            assert!(
-                matches!(&failed[..], [item] if &*item.id == "poison"),
-                "{failed:#?}"
-            );
+            assert_matches!(&failed[..], [item] if &*item.id == "poison", "{failed:#?}");
             assert!(
                 counts.completed == good as u64 && deaths > 1,
                 "{counts:?}, {deaths} deaths"

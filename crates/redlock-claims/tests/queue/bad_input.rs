@@ -1,5 +1,6 @@
 //! Input that cannot work, and keys that another client has changed.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use redis::cmd;
@@ -26,12 +27,12 @@ async fn unusable_input_is_refused_before_anything_is_sent() {
         queue.add("a", vec![0; size]).await,
         Err(Error::PayloadTooLarge { size })
     );
-    assert!(matches!(
+    assert_matches!(
         queue.add_or_update(&"a".repeat(size), "").await,
         Err(Error::IdTooLong { .. })
-    ));
-    assert!(matches!(queue.add("a", "").await, Err(Error::Server(_))));
-    assert!(matches!(queue.try_claim().await, Err(Error::Lease(_))));
+    );
+    assert_matches!(queue.add("a", "").await, Err(Error::Server(_)));
+    assert_matches!(queue.try_claim().await, Err(Error::Lease(_)));
 
     for refused in [
         queue
@@ -42,15 +43,12 @@ async fn unusable_input_is_refused_before_anything_is_sent() {
             .clone()
             .configure(|settings| settings.restart_guard(HANG_LIMIT)),
     ] {
-        assert!(
-            matches!(refused, Err(Error::Unsupported { .. })),
-            "{refused:?}"
-        );
+        assert_matches!(refused, Err(Error::Unsupported { .. }));
     }
-    assert!(matches!(
+    assert_matches!(
         queue.configure(|settings| settings.attempts(0)),
         Err(Error::Lease(_))
-    ));
+    );
 }
 
 #[tokio::test]

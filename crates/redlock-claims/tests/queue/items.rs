@@ -1,5 +1,6 @@
 //! What becomes of an item.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use redis::cmd;
@@ -160,7 +161,7 @@ async fn replaced_worker_can_change_nothing() {
         fourth.release().await,
     ];
     for result in results {
-        assert!(matches!(result, Err(Error::LockLost(_))), "{result:?}");
+        assert_matches!(result, Err(Error::LockLost(_)));
     }
 
     assert_eq!(numbers(&fixture.queue).await, [0, 0, 1, 0]);
@@ -247,7 +248,7 @@ async fn closed_queue_gives_its_items_back() {
     let claimed = claim(&fixture.queue).await;
     fixture.queue.close().await;
     assert_eq!(claimed.lost().await, LossReason::Closed);
-    assert!(matches!(claimed.complete().await, Err(Error::LockLost(_))));
+    assert_matches!(claimed.complete().await, Err(Error::LockLost(_)));
     assert!(fixture.queue.try_claim().await.is_err());
     let other = fixture.client(|settings| settings);
     eventually(&other, [1, 0, 0, 0]).await;

@@ -1,5 +1,6 @@
 //! Large items, long lists, and a server that is full.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -90,10 +91,7 @@ async fn workers_alone_drain_a_full_server() {
             Err(error) => break error,
         }
     };
-    assert!(
-        matches!(&refused, Error::Server(fault) if fault.cause().code() == Some("OOM")),
-        "{refused}"
-    );
+    assert_matches!(&refused, Error::Server(fault) if fault.cause().code() == Some("OOM"));
     assert!(refused.is_transient() && added > 100, "{added}");
 
     // From here on the server is full, whatever is deleted.

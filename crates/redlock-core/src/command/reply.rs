@@ -232,6 +232,8 @@ const fn type_name(reply: &Reply) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use core::assert_matches;
+
     use super::*;
     use crate::config::Ttl;
     use crate::token::Token;
@@ -314,8 +316,8 @@ mod tests {
 
             assert_eq!(vote(&delete), Vote::No, "{line}");
             assert_eq!(vote(&extend), Vote::No, "{line}");
-            assert!(matches!(vote(&set), Vote::Fault(_)), "{line}");
-            assert!(matches!(vote(&fenced), Vote::Fault(_)), "{line}");
+            assert_matches!(vote(&set), Vote::Fault(_), "{line}");
+            assert_matches!(vote(&fenced), Vote::Fault(_), "{line}");
         }
     }
 
@@ -343,10 +345,7 @@ mod tests {
                 .chain([Reply::Int(-1), Reply::Int(i64::MIN), Reply::Nil])
         {
             let vote = interpret(&fenced, Ok(reply.clone()));
-            assert!(
-                matches!(vote, Vote::Fault(Fault::Unknown(_))),
-                "{reply:?}: {vote:?}"
-            );
+            assert_matches!(vote, Vote::Fault(Fault::Unknown(_)), "{reply:?}: {vote:?}");
         }
     }
 
@@ -358,23 +357,21 @@ mod tests {
         for code in never_executed.split(' ') {
             for intent in [&set, &fenced, &delete, &extend] {
                 let vote = interpret(intent, Ok(Reply::Error(ServerError::new(code, ""))));
-                assert!(matches!(vote, Vote::Fault(Fault::NotExecuted(_))), "{code}");
+                assert_matches!(vote, Vote::Fault(Fault::NotExecuted(_)), "{code}");
             }
         }
         for code in ["MISCONF", "NOREPLICAS", "OOM", "WRONGTYPE"] {
             let error = ServerError::new(code, "why");
-            assert!(
-                matches!(error.clone().into_fault(&set), Fault::NotExecuted(_)),
+            assert_matches!(
+                error.clone().into_fault(&set),
+                Fault::NotExecuted(_),
                 "{code}"
             );
-            assert!(
-                matches!(error.into_fault(&fenced), Fault::Unknown(_)),
-                "{code}"
-            );
+            assert_matches!(error.into_fault(&fenced), Fault::Unknown(_), "{code}");
         }
         let unknown = ServerError::new("ERR", "something").into_fault(&set);
         assert_eq!(unknown.cause().code(), Some("ERR"));
-        assert!(matches!(unknown, Fault::Unknown(_)));
+        assert_matches!(unknown, Fault::Unknown(_));
     }
 
     fn replies() -> impl Strategy<Value = Reply> {
@@ -422,10 +419,10 @@ mod tests {
     fn nested_replies_are_unknown_faults() {
         for intent in &intents() {
             let nested = Reply::Array(vec![Reply::Array(vec![Reply::Ok]), Reply::Int(1)]);
-            assert!(matches!(
+            assert_matches!(
                 interpret(intent, Ok(nested)),
                 Vote::Fault(Fault::Unknown(_))
-            ));
+            );
         }
     }
 }

@@ -359,6 +359,8 @@ fn count(field: &'static str, value: u32) -> Result<NonZeroU32, ConfigError> {
 
 #[cfg(test)]
 mod tests {
+    use core::assert_matches;
+
     use super::*;
     use alloc::string::ToString;
 
@@ -455,10 +457,10 @@ mod tests {
         for (builder, message) in cases {
             assert_eq!(builder.build().unwrap_err().to_string(), message);
         }
-        assert!(matches!(
+        assert_matches!(
             Config::builder().ttl(Duration::MAX).build(),
             Err(ConfigError::TooLong { .. })
-        ));
+        );
     }
 
     #[test]

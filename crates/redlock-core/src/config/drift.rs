@@ -152,6 +152,8 @@ impl Default for DriftFactor {
 
 #[cfg(test)]
 mod tests {
+    use core::assert_matches;
+
     use super::*;
     use proptest::prelude::*;
 
@@ -193,10 +195,7 @@ mod tests {
             f64::MAX,
         ] {
             let refused = DriftFactor::new(odd).unwrap_err();
-            assert!(
-                matches!(refused, ConfigError::DriftFactor { .. }),
-                "{refused}"
-            );
+            assert_matches!(refused, ConfigError::DriftFactor { .. });
         }
     }
 

@@ -101,6 +101,7 @@ impl ModelCall<'_> {
 
 #[cfg(test)]
 mod tests {
+    use core::assert_matches;
     use core::time::Duration;
 
     use super::*;
@@ -151,6 +152,6 @@ mod tests {
         node.restart_empty();
         assert_eq!(add_time(&mut node), Reply::Int(7));
         node.set_read_only(true);
-        assert!(matches!(add_time(&mut node), Reply::Error(error) if error.code() == "READONLY"));
+        assert_matches!(add_time(&mut node), Reply::Error(error) if error.code() == "READONLY");
     }
 }

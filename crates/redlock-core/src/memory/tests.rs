@@ -1,5 +1,7 @@
 //! Tests the queue and the simulated faults. The intents are tested in commands.rs.
 
+use core::assert_matches;
+
 use crate::cause::{Cause, CauseKind};
 use crate::command::{Command, Fault, Intent, Reply, Vote, interpret};
 use crate::config::Ttl;
@@ -183,7 +185,7 @@ fn refused_request_fails_at_once() {
     node.submit(at(0), 1, &set(OURS)).unwrap();
     node.refuse(true);
     let fault = node.submit(at(0), 2, &set(THEIRS)).unwrap_err();
-    assert!(matches!(&fault, Fault::NotExecuted(cause) if cause.kind() == CauseKind::Unreachable));
+    assert_matches!(&fault, Fault::NotExecuted(cause) if cause.kind() == CauseKind::Unreachable);
     assert_eq!(alloc::format!("{fault}"), "unreachable: connection refused");
     assert_eq!(replies(&mut node, at(100)), [(1, Ok(Reply::Ok))]);
     node.refuse(false);
@@ -286,7 +288,7 @@ fn number_of_pending_requests_is_limited() {
         node.submit(at(0), ticket, &set(OURS)).unwrap();
     }
     let fault = node.submit(at(0), bound, &set(OURS)).unwrap_err();
-    assert!(matches!(&fault, Fault::NotExecuted(cause) if cause.kind() == CauseKind::Overloaded));
+    assert_matches!(&fault, Fault::NotExecuted(cause) if cause.kind() == CauseKind::Overloaded);
     node.resume(at(1));
     assert!(
         node.submit(at(1), bound, &set(OURS)).is_err(),

@@ -1,5 +1,7 @@
 //! The state of a cluster, as a probe finds it.
 
+use std::assert_matches;
+
 use redlock_tests::harness::{EtcdCluster, Warnings};
 use redlock_tokio::{Config, NodeState};
 
@@ -24,7 +26,7 @@ async fn cluster_is_down_without_a_majority_of_its_members() {
     .await;
 
     servers.freeze(leader);
-    assert!(matches!(probe().await, NodeState::Down { .. }));
+    assert_matches!(probe().await, NodeState::Down { .. });
     assert!(!manager.health().is_usable());
     assert_eq!(warnings.outages_of(&name).last().unwrap(), "node is down");
 

@@ -1,5 +1,6 @@
 //! Callers that are refused, and callers that wait.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -32,10 +33,7 @@ async fn refused_attempt_writes_nothing() {
     let writes = ["LeaseGrant", "Txn", "LeaseRevoke"].map(|method| relay.refuse(method, DENIED));
     let other = Manager::single(relay.node(), patient().build().unwrap()).unwrap();
     let refused = other.lock("r").label("other").try_acquire().await;
-    assert!(
-        matches!(&refused, Err(Error::NotAcquired(failure)) if failure.is_taken()),
-        "{refused:?}"
-    );
+    assert_matches!(&refused, Err(Error::NotAcquired(failure)) if failure.is_taken());
     other.close().await;
     assert_eq!(relay.clear(), writes.len());
 }

@@ -1,5 +1,6 @@
 //! What a lease on etcd does that one on Redis does not.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use redlock_conformance::check_transport;
@@ -70,10 +71,10 @@ async fn fencing_by_clock_is_refused() {
             .unwrap();
         assert!(lease.fencing_token().is_some());
     }
-    assert!(matches!(
+    assert_matches!(
         manager.verify(HANG_LIMIT).await,
         Err(Error::FencingUnsupported(_))
-    ));
+    );
 }
 
 /// Runs alone, because `check_transport` gives 100 concurrent commands only 2 s.
@@ -144,7 +145,7 @@ async fn deleted_key_ends_the_lease() {
         .auto_renew(Duration::from_millis(100));
     let lease = lock.acquire().await.unwrap();
     servers.ctl(&["del", "r"]);
-    assert!(matches!(lease.lost().await, LossReason::Refused));
+    assert_matches!(lease.lost().await, LossReason::Refused);
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Commands whose requests are repeated or delayed, at chosen points.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use redlock_driver::{
@@ -80,10 +81,7 @@ async fn failed_login_after_an_executed_extension_leads_to_no_second_holder() {
     relay.replace_reply("Txn", LEADER_CHANGED);
     relay.refuse("Txn", OLD_TOKEN);
     relay.refuse("Authenticate", DENIED);
-    assert!(matches!(
-        lease.extend(HOUR).await,
-        Err(Error::NotExtended(_))
-    ));
+    assert_matches!(lease.extend(HOUR).await, Err(Error::NotExtended(_)));
     // Takes longer than what the extension has left to do in the background.
     holder
         .lock("other")
@@ -96,10 +94,7 @@ async fn failed_login_after_an_executed_extension_leads_to_no_second_holder() {
 
     let second = manager(&servers, patient()).lock("r").try_acquire().await;
     assert!(lease.is_valid());
-    assert!(
-        matches!(&second, Err(Error::NotAcquired(failure)) if failure.is_taken()),
-        "{second:?}"
-    );
+    assert_matches!(&second, Err(Error::NotAcquired(failure)) if failure.is_taken());
 }
 
 #[tokio::test]
@@ -148,7 +143,7 @@ async fn delete_in_a_full_database_may_be_executed() {
     relay.replace_reply("Txn", FULL);
     relay.refuse("Range", DENIED);
     let reply = client.send("r", DELETE).await;
-    assert!(matches!(reply, Err(Fault::Unknown(_))), "{reply:?}");
+    assert_matches!(reply, Err(Fault::Unknown(_)));
 }
 
 #[tokio::test]
@@ -214,10 +209,7 @@ async fn write_without_a_reply_is_sent_to_the_same_member_again() {
     // The second delete finds no key, which does not mean that the lease was lost.
     client.send("r", acquire()).await.unwrap();
     let _held = relay.hold_reply("Txn");
-    assert!(matches!(
-        client.send("r", DELETE).await,
-        Err(Fault::Unknown(_))
-    ));
+    assert_matches!(client.send("r", DELETE).await, Err(Fault::Unknown(_)));
 
     // The reply to the first one comes shortly after that to the second.
     client.send("r", acquire()).await.unwrap();
@@ -245,7 +237,7 @@ async fn delete_is_repeated_after_its_deadline() {
     let reply = client
         .send_within(Duration::from_millis(200), "r", DELETE)
         .await;
-    assert!(matches!(reply, Err(Fault::Unknown(_))), "{reply:?}");
+    assert_matches!(reply, Err(Fault::Unknown(_)));
     relay.clear();
     eventually("the key is deleted", async || {
         time_left(&servers, "r").await.is_none()

@@ -1,5 +1,6 @@
 //! Leases on several resources.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
@@ -138,10 +139,7 @@ async fn loss_of_one_key_is_reported_and_the_others_are_released() {
         } else {
             lease.release().await
         };
-        assert!(
-            matches!(ended, Err(Error::LockLost(_))),
-            "{case}: {ended:?}"
-        );
+        assert_matches!(ended, Err(Error::LockLost(_)), "{case}: {ended:?}");
         manager.close().await;
         next.release().await.unwrap();
         for key in [&names[0], &names[2]] {
@@ -181,7 +179,7 @@ async fn repeated_write_counts_only_if_it_finds_all_keys() {
 
     let lease = manager.lock_all(["b1", "b2"]).acquire().await.unwrap();
     let ((), extended) = tokio::join!(repeat_without("b2"), lease.extend(HOUR));
-    assert!(matches!(extended, Err(Error::LockLost(_))), "{extended:?}");
+    assert_matches!(extended, Err(Error::LockLost(_)));
     assert_eq!(
         keys(&servers, "b"),
         ["b1"],

@@ -1,5 +1,6 @@
 //! The states of a Cluster, of a primary behind sentinels, and of other nodes that need a real server.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use redis::aio::ConnectionManagerConfig;
@@ -196,9 +197,9 @@ async fn server_is_down_while_a_restart_guard_refuses_its_votes() {
     .unwrap();
     manager.holder("a").await.unwrap();
     let state = manager.health().nodes()[0].state().clone();
-    assert!(
-        matches!(&state, NodeState::Down { cause, .. } if cause.kind() == CauseKind::Quarantined),
-        "{state:?}"
+    assert_matches!(
+        &state,
+        NodeState::Down { cause, .. } if cause.kind() == CauseKind::Quarantined
     );
 }
 

@@ -1,5 +1,7 @@
 //! Clusters and sentinels that are named by a URL.
 
+use std::assert_matches;
+
 use redis::cmd;
 use redlock_tests::harness::{
     Cluster, HANG_LIMIT, SentinelDeployment, Server, may_own_servers, wait_until,
@@ -54,10 +56,7 @@ async fn leases_work_while_their_slot_moves_and_waiters_are_woken() {
     let cluster = Cluster::start();
     let manager = manager(&cluster.url());
     let refused = manager.lock("{a}").fencing("{b}").acquire().await;
-    assert!(matches!(
-        refused,
-        Err(Error::Config(ConfigError::CrossSlot { .. }))
-    ));
+    assert_matches!(refused, Err(Error::Config(ConfigError::CrossSlot { .. })));
     let (old, new) = (&cluster.shards()[2], &cluster.shards()[0]);
     let fenced = manager.lock("{a}fenced").fencing("{a}fence");
     let fenced = fenced.configure(|settings| settings.fencing_by_clock(false));

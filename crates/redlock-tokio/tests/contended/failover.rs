@@ -1,5 +1,6 @@
 //! With the default settings, one replica confirms each write, and its failure does not stop locking.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -85,7 +86,7 @@ async fn assert_unconfirmed(lock: &Lock) {
         .clone()
         .configure(|it| it.operation_timeout(Duration::from_secs(2)));
     let error = patient.try_acquire().await.unwrap_err();
-    assert!(matches!(error, Error::NotAcquired(_)), "{error}");
+    assert_matches!(error, Error::NotAcquired(_));
     assert!(error.is_transient(), "{error}");
 }
 

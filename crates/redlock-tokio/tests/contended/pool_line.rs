@@ -1,6 +1,7 @@
 //! The line of a pool of `lock_any` on real servers. Its shares and its times are checked in
 //! simulated time, and in the bench.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -200,7 +201,7 @@ async fn place_is_given_up_after_a_cancellation_and_by_close() {
     wait_until("it has a place", HANG_LIMIT, || places(&servers).len() == 1);
     manager.close().await;
     assert_eq!(line_keys(), [""; 0]);
-    assert!(matches!(waiter.await.unwrap(), Err(Error::Closed)));
+    assert_matches!(waiter.await.unwrap(), Err(Error::Closed));
 }
 
 /// Calls `wait` with a runtime of one thread, and a pool whose resources are all taken. Frees one

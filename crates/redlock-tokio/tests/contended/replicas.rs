@@ -1,5 +1,6 @@
 //! Leases that a replica must confirm.
 
+use std::assert_matches;
 use std::thread;
 use std::time::Duration;
 
@@ -199,10 +200,10 @@ async fn setting_is_advised_where_it_helps_and_refused_where_it_proves_nothing()
             .configure(|settings| settings.replicas(2))
             .acquire()
             .await;
-        assert!(matches!(
+        assert_matches!(
             for_one_lock,
             Err(Error::Config(ConfigError::PerManager { field: "replicas" }))
-        ));
+        );
     }
     let client = redis::Client::open(primary.url()).unwrap();
     let own = redlock_driver::dial(&client, &redlock_driver::dial_settings())

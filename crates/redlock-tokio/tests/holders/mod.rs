@@ -1,5 +1,6 @@
 //! Labels and holders on real servers. The adapter does not matter to them.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -102,8 +103,9 @@ async fn all_scripts_take_labels_with_one_node_down_and_one_far_away() {
     }))
     .await;
     servers[0].kill();
-    assert!(
-        matches!(manager.holder("r4").await, Err(Error::HolderUnknown(unknown)) if unknown.failures.len() == 2)
+    assert_matches!(
+        manager.holder("r4").await,
+        Err(Error::HolderUnknown(unknown)) if unknown.failures.len() == 2
     );
 }
 

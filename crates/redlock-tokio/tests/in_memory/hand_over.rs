@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+use std::assert_matches;
 use std::pin::pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
@@ -73,10 +74,7 @@ async fn resource_stays_locked_from_giver_to_receiver() {
             .await
             .unwrap();
         assert_ne!(lease.token(), ticket.token());
-        assert!(matches!(
-            lock.take_over(&ticket).await,
-            Err(Error::LockLost(_))
-        ));
+        assert_matches!(lock.take_over(&ticket).await, Err(Error::LockLost(_)));
         sleep(40 * SECOND).await;
         assert!(lease.is_valid() && !waiter.is_finished());
         lease.release().await.unwrap();
@@ -88,15 +86,15 @@ async fn resource_stays_locked_from_giver_to_receiver() {
 async fn old_or_wrong_ticket_acquires_nothing() {
     let servers = servers(3);
     let (ticket, receiver) = (ticket(&servers).await, manager(&servers));
-    assert!(matches!(
+    assert_matches!(
         receiver.lock("b").take_over(&ticket).await,
         Err(Error::LockLost(_))
-    ));
+    );
     sleep(SPAN).await;
-    assert!(matches!(
+    assert_matches!(
         receiver.lock("a").fencing("fence").take_over(&ticket).await,
         Err(Error::LockLost(_))
-    ));
+    );
     assert!(servers.iter().all(|server| server.keys().is_empty()));
 }
 
@@ -105,8 +103,9 @@ async fn ticket_that_reached_no_node_can_be_used_again() {
     let servers = servers(3);
     let (ticket, lock) = (ticket(&servers).await, manager(&servers).lock("a"));
     servers.iter().for_each(|server| server.refuse(true));
-    assert!(
-        matches!(lock.take_over(&ticket).await, Err(Error::NotAcquired(it)) if it.is_unreachable())
+    assert_matches!(
+        lock.take_over(&ticket).await,
+        Err(Error::NotAcquired(it)) if it.is_unreachable()
     );
     servers[1..].iter().for_each(|server| server.refuse(false));
     assert!(lock.take_over(&ticket).await.is_ok());

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::assert_matches;
 use std::time::{Duration, SystemTime};
 
 use redlock_tokio::{Config, ConfigError, Error, Manager, MemoryServer, Node, Renewal, Tokio};
@@ -151,10 +152,7 @@ async fn a_watch_reports_holders_outages_and_its_end() {
     assert_eq!(watch.next().await, Some(Ok(None)));
 
     servers.iter().for_each(MemoryServer::hang);
-    assert!(matches!(
-        watch.next().await,
-        Some(Err(Error::HolderUnknown(_)))
-    ));
+    assert_matches!(watch.next().await, Some(Err(Error::HolderUnknown(_))));
     assert!(
         timeout(MINUTE, watch.next()).await.is_err(),
         "an outage is reported once"
@@ -174,10 +172,7 @@ async fn control_characters_are_refused_in_labels_and_escaped_in_holders() {
     let (servers, manager) = three_nodes();
     for label in ["a\n", "\u{1b}[2J", "\u{202e}", &"ü".repeat(129)] {
         let refused = manager.lock("r").label(label).acquire().await.unwrap_err();
-        assert!(
-            matches!(refused, Error::Config(ConfigError::InvalidLabel { .. })),
-            "{refused}"
-        );
+        assert_matches!(refused, Error::Config(ConfigError::InvalidLabel { .. }));
     }
     for server in servers {
         server.set("r", &("a".repeat(40) + " v1 1 2 h\n \u{1b}[2J"), None);
@@ -196,10 +191,7 @@ async fn a_transport_of_the_user_says_that_it_has_no_holders() {
         manager.lock("r").label("").acquire().await.unwrap_err(),
         manager.holder("r").await.unwrap_err(),
     ] {
-        assert!(
-            matches!(error, Error::Config(ConfigError::Unsupported { .. })),
-            "{error}"
-        );
+        assert_matches!(error, Error::Config(ConfigError::Unsupported { .. }));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Renewal, expiry and restart guard.
 
+use std::assert_matches;
 use std::future::Future;
 use std::time::Duration;
 
@@ -265,15 +266,12 @@ async fn invalid_restart_guards_are_rejected() {
     );
 
     let short = guarded().ttl(seconds(31)).build().unwrap_err();
-    assert!(
-        matches!(
-            short,
-            ConfigError::TooShort {
-                field: "restart_guard",
-                ..
-            }
-        ),
-        "{short}"
+    assert_matches!(
+        short,
+        ConfigError::TooShort {
+            field: "restart_guard",
+            ..
+        }
     );
     let server = MemoryServer::new(Tokio::default());
     let manager = Manager::single(&server, guarded().build().unwrap()).unwrap();
@@ -283,15 +281,12 @@ async fn invalid_restart_guards_are_rejected() {
         .acquire()
         .await
         .unwrap_err();
-    assert!(
-        matches!(
-            longer,
-            Error::Config(ConfigError::TooShort {
-                field: "restart_guard",
-                ..
-            })
-        ),
-        "{longer}"
+    assert_matches!(
+        longer,
+        Error::Config(ConfigError::TooShort {
+            field: "restart_guard",
+            ..
+        })
     );
     let own = manager
         .lock("r")
@@ -305,12 +300,9 @@ async fn invalid_restart_guards_are_rejected() {
     );
     let lease = manager.lock("r").acquire().await.unwrap();
     let extended = lease.extend(seconds(60)).await.unwrap_err();
-    assert!(
-        matches!(
-            extended,
-            Error::Config(ConfigError::TooLong { field: "ttl", .. })
-        ),
-        "{extended}"
+    assert_matches!(
+        extended,
+        Error::Config(ConfigError::TooLong { field: "ttl", .. })
     );
     assert!(lease.is_valid());
 }
@@ -388,7 +380,7 @@ fn acquire_without_a_runtime_is_an_error() {
     let server = MemoryServer::new(runtime);
     let manager = Manager::single(&server, Config::default()).unwrap();
     let outside = futures_util::FutureExt::now_or_never(manager.lock("r").acquire());
-    assert!(matches!(outside, Some(Err(Error::NoRuntime))));
+    assert_matches!(outside, Some(Err(Error::NoRuntime)));
     assert!(server.get("r").is_none());
     assert_eq!(manager.stats().running, 0);
 }

@@ -6,6 +6,7 @@
     reason = "a test fails by panicking"
 )]
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -117,7 +118,7 @@ async fn lease_is_lost_with_one_of_its_keys_and_releases_the_others() {
     assert!(lease.is_valid(), "it is renewed");
     servers[0].remove("b");
     lease.lost().await;
-    assert!(matches!(lease.release().await, Err(Error::LockLost(_))));
+    assert_matches!(lease.release().await, Err(Error::LockLost(_)));
     sleep(ms(100)).await;
     assert!(servers[0].keys().is_empty());
 }

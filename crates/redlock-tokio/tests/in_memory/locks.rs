@@ -6,6 +6,7 @@
     reason = "a test fails by panicking"
 )]
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -132,7 +133,7 @@ async fn whole_ends_with_its_earliest_part() {
 
     // Too short for the drift, so no lease is extended.
     let refused = leases.extend(ms(2)).await.unwrap_err();
-    assert!(matches!(refused.error, Error::Config(_)), "{refused}");
+    assert_matches!(refused.error, Error::Config(_), "{refused}");
     leases.extend(ms(8_000)).await.unwrap();
     assert!(
         leases
@@ -293,8 +294,9 @@ async fn impossible_sets_are_refused_before_anything_is_sent() {
         .await
         .unwrap_err();
     assert_eq!((invalid.part, &*invalid.resource), (1, "s"));
-    assert!(
-        matches!(invalid.error, Error::Config(ConfigError::TooShort { .. })),
+    assert_matches!(
+        invalid.error,
+        Error::Config(ConfigError::TooShort { .. }),
         "{invalid}"
     );
     assert_eq!((one.stats(), other.stats()), Default::default());
@@ -353,7 +355,7 @@ async fn run_returns_the_value_or_names_the_lost_part() {
         panic!("{result:?}")
     };
     assert_eq!(lost.part, 1);
-    assert!(matches!(lost.into(), Error::LockLost(lost) if lost.reason == LossReason::Refused));
+    assert_matches!(lost.into(), Error::LockLost(lost) if lost.reason == LossReason::Refused);
     assert!(server.keys().is_empty());
 }
 

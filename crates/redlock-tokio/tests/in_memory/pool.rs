@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -50,19 +51,14 @@ async fn outage_is_reported_only_while_it_lasts() {
             }
         }
     );
-    assert!(
-        matches!(&during, Err(Error::NotAcquired(failure)) if failure.is_unreachable()),
-        "{during:?}"
-    );
-    assert!(
-        matches!(&after, Err(Error::NotAcquired(failure)) if failure.is_taken()),
-        "{after:?}"
-    );
+    assert_matches!(&during, Err(Error::NotAcquired(failure)) if failure.is_unreachable());
+    assert_matches!(&after, Err(Error::NotAcquired(failure)) if failure.is_taken());
 
     servers.iter().for_each(MemoryServer::hang);
     let start = Instant::now();
-    assert!(
-        matches!(any.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_unreachable())
+    assert_matches!(
+        any.acquire().await,
+        Err(Error::NotAcquired(failure)) if failure.is_unreachable()
     );
     assert!(start.elapsed() < ms(600), "{:?}", start.elapsed());
 }
@@ -93,6 +89,6 @@ async fn close_ends_the_wait() {
         sleep(ms(100)).await;
         manager.close().await;
     });
-    assert!(matches!(waited, Ok(Err(Error::Closed))), "{waited:?}");
-    assert!(matches!(any.acquire().await, Err(Error::Closed)));
+    assert_matches!(waited, Ok(Err(Error::Closed)));
+    assert_matches!(any.acquire().await, Err(Error::Closed));
 }

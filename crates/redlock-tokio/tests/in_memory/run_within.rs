@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::assert_matches;
 use std::time::Duration;
 
 use redlock_tokio::{Config, Error, Locks, Manager, MemoryServer, Tokio};
@@ -15,8 +16,9 @@ async fn check(run: impl AsyncFn(&Manager, Duration) -> Result<(), Error>) {
     let manager = Manager::single(&server, Config::default()).unwrap();
     server.set("a", "another client's", Some(8 * SECOND));
     let begun = Instant::now();
-    assert!(
-        matches!(run(&manager, 5 * SECOND).await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+    assert_matches!(
+        run(&manager, 5 * SECOND).await,
+        Err(Error::NotAcquired(failure)) if failure.is_taken()
     );
     assert_eq!(begun.elapsed().as_secs_f64().round(), 5.0);
     run(&manager, 5 * SECOND).await.unwrap();

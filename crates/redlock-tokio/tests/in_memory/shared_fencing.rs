@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+use std::assert_matches;
 use std::time::Duration;
 
 use redlock_tokio::{Config, Error, Manager, MemoryServer, NotAcquiredReason, Tokio};
@@ -103,8 +104,9 @@ async fn repetitions_keep_the_bound_of_an_acquire() {
         begun.elapsed()
     );
     assert!(error.to_string().contains("use shared_fencing"), "{error}");
-    assert!(
-        matches!(error, Error::NotAcquired(it) if it.reason == NotAcquiredReason::FencingDisagreement)
+    assert_matches!(
+        error,
+        Error::NotAcquired(it) if it.reason == NotAcquiredReason::FencingDisagreement
     );
 }
 

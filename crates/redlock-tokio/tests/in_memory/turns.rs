@@ -1,5 +1,6 @@
 //! Waiting in line within one process, in tokio's paused time on nodes in memory.
 
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -155,7 +156,7 @@ async fn closing_ends_the_wait() {
     sleep(ms(1)).await;
     manager.close().await;
     let ended = timeout(ms(10), waits).await.expect("at once").unwrap();
-    assert!(matches!(ended, Err(Error::Closed)), "{ended:?}");
+    assert_matches!(ended, Err(Error::Closed));
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,6 +4,8 @@
 mod recorder;
 mod uses;
 
+use std::assert_matches;
+
 use futures_util::future::{join, join_all, join3};
 use redlock_claims::Claims;
 use redlock_driver::{Config, Locks, LossReason, Renewal};
@@ -303,10 +305,7 @@ fn failed_end_of_a_claim_is_logged_with_the_cause_of_its_error() {
 
         let mut lines = log.take();
         lines.retain(|line| line.starts_with("WARN not known to be released"));
-        assert!(
-            matches!(&lines[..], [line] if line.contains(cause)),
-            "{lines:#?}"
-        );
+        assert_matches!(&lines[..], [line] if line.contains(cause), "{lines:#?}");
     });
 }
 

@@ -1,5 +1,7 @@
 //! Fixed cases in which a sentinel cannot be asked, so that replicas must confirm the replies of the primary.
 
+use std::assert_matches;
+
 use redlock_core::Problem;
 use redlock_driver::{Error, Lease, Manager, Outcome, Renewal};
 
@@ -289,8 +291,9 @@ fn assert_lacks_evidence(result: Result<Lease<Simulated>, Error>) {
     };
 
     let problem = fault.cause().problem();
-    assert!(
-        matches!(problem, Problem::Unconfirmed | Problem::Failover),
+    assert_matches!(
+        problem,
+        Problem::Unconfirmed | Problem::Failover,
         "{problem:?}: {failure}"
     );
 }

@@ -1,5 +1,6 @@
 //! Starts a world without random faults, and has what the scenarios share.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -142,8 +143,5 @@ pub(crate) fn attempts(world: &World) -> usize {
 
 #[track_caller]
 pub(crate) fn assert_taken(result: &Result<Lease<Simulated>, Error>) {
-    assert!(
-        matches!(result, Err(Error::NotAcquired(failure)) if failure.is_taken()),
-        "{result:?}"
-    );
+    assert_matches!(result, Err(Error::NotAcquired(failure)) if failure.is_taken());
 }

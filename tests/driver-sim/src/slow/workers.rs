@@ -1,5 +1,7 @@
 //! A worker backs off after several late replies, but no call fails or outlasts its limit for that.
 
+use std::assert_matches;
+
 use futures_util::future::join;
 use redlock_claims::{Claims, Error};
 use redlock_driver::{Error as LeaseError, Manager};
@@ -46,7 +48,7 @@ fn close_ends_the_backoff() {
         let worker = timed(world, queue.claim_within(HOUR));
         let ((took, claim), ()) = join(worker, queue.close()).await;
 
-        assert!(matches!(claim, Err(Error::Lease(LeaseError::Closed))));
+        assert_matches!(claim, Err(Error::Lease(LeaseError::Closed)));
         assert!(took < 50, "{took} ms");
     });
 }

@@ -1,5 +1,7 @@
 //! A caller that waits behind a long holder sends few commands, and takes over at once.
 
+use std::assert_matches;
+
 use futures_util::future::join;
 use redlock_driver::{Error, Renewal};
 
@@ -192,8 +194,9 @@ fn refusal_is_followed_by_no_delete() {
             waiter.lock("a").fencing("counter"),
             waiter.lock_all(["a", "b"]),
         ] {
-            assert!(
-                matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+            assert_matches!(
+                lock.acquire().await,
+                Err(Error::NotAcquired(failure)) if failure.is_taken()
             );
         }
         waiter.close().await;

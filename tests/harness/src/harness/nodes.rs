@@ -2,6 +2,7 @@
 //!
 //! The first call of a test waits while a [serial](super::util::serial) test runs.
 
+use std::assert_matches;
 use std::env;
 use std::fs::OpenOptions;
 use std::io::{Write, stderr};
@@ -155,8 +156,9 @@ fn addresses(list: &str) -> Vec<String> {
             let port = address
                 .rsplit_once(':')
                 .map(|(_, port)| port.parse::<u16>());
-            assert!(
-                matches!(port, Some(Ok(_))),
+            assert_matches!(
+                port,
+                Some(Ok(_)),
                 "REDLOCK_REDIS_ADDRS: not host:port: {address:?}"
             );
         })

@@ -16,6 +16,7 @@ mod shared_queue;
 mod support;
 mod witness;
 
+use std::assert_matches;
 use std::time::Duration;
 use std::{env, mem, thread};
 
@@ -156,8 +157,9 @@ async fn old_lease_excludes_a_lock_on_several_resources_and_the_other_way_round(
         let attempt = format!("try {resource}");
 
         assert!(old.ask(&attempt).starts_with("held"));
-        assert!(
-            matches!(both.try_acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+        assert_matches!(
+            both.try_acquire().await,
+            Err(Error::NotAcquired(failure)) if failure.is_taken()
         );
         assert_eq!(old.ask("release"), "released");
 
@@ -213,8 +215,9 @@ async fn lease_with_a_label_excludes_and_wakes_the_old_program_and_is_excluded_b
         lease.release().await.unwrap();
         assert_eq!(old.line(), "held");
 
-        assert!(
-            matches!(lock.try_acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+        assert_matches!(
+            lock.try_acquire().await,
+            Err(Error::NotAcquired(failure)) if failure.is_taken()
         );
         assert_eq!(manager.holder("r").await.unwrap().unwrap().label(), None);
         assert_eq!(old.ask("release"), "released");

@@ -1,6 +1,7 @@
 //! Planned failovers by sentinels while a client process is stopped with SIGSTOP. Played once, or 50 times with
 //! `REDLOCK_LONG`.
 
+use std::assert_matches;
 use std::env;
 use std::io::{self, BufRead as _, BufReader};
 use std::process::{Command, Stdio};
@@ -93,9 +94,6 @@ async fn not_a_test_client() {
     )
     .await
     {
-        assert!(
-            matches!(&result, Err(Error::NotAcquired(failure)) if failure.is_taken()),
-            "{result:?}"
-        );
+        assert_matches!(&result, Err(Error::NotAcquired(failure)) if failure.is_taken());
     }
 }

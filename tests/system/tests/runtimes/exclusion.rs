@@ -1,5 +1,6 @@
 //! Leases of three runtimes in one program, on the same servers: they exclude each other.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -99,7 +100,7 @@ fn leases_of_two_runtimes_can_be_held_by_one_thread() {
     // The first lease excludes the other runtime.
     let intruder = manager::<redlock_async_std::AsyncStd>(&urls).lock(one.as_str());
     let refused = async_std::task::block_on(intruder.try_acquire()).unwrap_err();
-    assert!(matches!(refused, Error::NotAcquired(failure) if failure.is_taken()));
+    assert_matches!(refused, Error::NotAcquired(failure) if failure.is_taken());
     tokio.block_on(first_lease.release()).unwrap();
     async_std::task::block_on(second_lease.release()).unwrap();
 }

@@ -11,6 +11,7 @@
 mod shortage;
 mod slow;
 
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -57,8 +58,9 @@ async fn all_of_it<R: Connect + Default>(client: Client, server: &TlsServer) {
         let held = server.server.get("tls");
         assert_eq!(held.as_deref(), Some(lease.token().to_hex().as_str()));
         lease.extend(20 * HANG_LIMIT).await.unwrap();
-        assert!(
-            matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+        assert_matches!(
+            lock.acquire().await,
+            Err(Error::NotAcquired(failure)) if failure.is_taken()
         );
         lease.release().await.unwrap();
         assert_eq!(server.server.get("tls"), None);
@@ -178,10 +180,7 @@ async fn certificate_errors_are_reported<R: Connect + Default>() {
     let manager: Manager<R> =
         Manager::single(client(&plain, &authority, None), Config::default()).unwrap();
     let failure = manager.lock("tls").try_acquire().await.unwrap_err();
-    assert!(
-        matches!(&failure, Error::NotAcquired(failure) if failure.is_unreachable()),
-        "{failure}"
-    );
+    assert_matches!(&failure, Error::NotAcquired(failure) if failure.is_unreachable());
     let cause = cause::<R>(
         Client::open(format!("redis://{}/", open.address())).unwrap(),
         &[""],

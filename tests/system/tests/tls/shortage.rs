@@ -1,5 +1,6 @@
 //! A connection breaks while the client lacks DNS, threads, file descriptors, local ports or credentials.
 
+use std::assert_matches;
 use std::future::ready;
 use std::panic;
 use std::sync::Arc;
@@ -157,7 +158,7 @@ fn shortage_passes_before_the_start_of_smol() {
         .lock("a");
     block_on(smol::Timer::after(Duration::from_millis(1)));
     Shortage::Threads.during(&dns, || {
-        assert!(matches!(block_on(lock.acquire()), Err(Error::NoRuntime)));
+        assert_matches!(block_on(lock.acquire()), Err(Error::NoRuntime));
     });
     block_on(block_on(lock.acquire()).unwrap().release()).unwrap();
 }
@@ -176,7 +177,7 @@ fn shortages_pass_on_the_background_thread_and_before_its_start() {
             .lock("a");
         for shortage in [Shortage::Descriptors, Shortage::Threads] {
             shortage.during(dns, || {
-                assert!(matches!(lock.acquire(), Err(Error::NoRuntime)));
+                assert_matches!(lock.acquire(), Err(Error::NoRuntime));
             });
         }
         lock.acquire().unwrap().release().unwrap();

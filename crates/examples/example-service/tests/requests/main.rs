@@ -19,6 +19,7 @@ mod payments;
 mod prometheus;
 mod service;
 
+use std::assert_matches;
 use std::thread;
 
 use log::Log;
@@ -42,10 +43,7 @@ fn order_is_shipped_by_one_request_at_a_time() {
     });
 
     // On a slow machine, the second request may begin after the first one has ended.
-    assert!(
-        matches!(statuses, [200, 409] | [409, 200] | [200, 200]),
-        "{statuses:?}"
-    );
+    assert_matches!(statuses, [200, 409] | [409, 200] | [200, 200]);
     assert!(log.next("order=42").contains("packing"));
     assert!(log.next("order=42").contains("shipped"));
     assert!(!log.so_far().contains("packing"));

@@ -1,5 +1,7 @@
 //! The error type that the page about errors prints.
 
+use std::assert_matches;
+
 use redlock_tests::harness::{HANG_LIMIT, own_servers};
 use redlock_tests::manual::code_blocks;
 use redlock_tokio::{Config, Manager};
@@ -42,7 +44,7 @@ async fn printed_error_type_takes_the_errors_of_the_library() {
     assert!(include_str!("own_error.rs").contains(printed));
 
     let invalid = job("no URL", Config::default()).await;
-    assert!(matches!(invalid, Err(JobError::Config(_))), "{invalid:?}");
+    assert_matches!(invalid, Err(JobError::Config(_)));
 
     let Some(nodes) = own_servers(1) else { return };
     let config = || {
@@ -55,5 +57,5 @@ async fn printed_error_type_takes_the_errors_of_the_library() {
 
     nodes[0].set("lock:job", "another client");
     let taken = job(&nodes[0].url(), config()).await;
-    assert!(matches!(taken, Err(JobError::Lease(_))), "{taken:?}");
+    assert_matches!(taken, Err(JobError::Lease(_)));
 }

@@ -1,5 +1,7 @@
 //! The service's transaction and its streamed response, on a real PostgreSQL.
 
+use std::assert_matches;
+
 use redlock_tests::harness::{HANG_LIMIT, own_servers, wait_until};
 use rustix::process::Signal;
 
@@ -89,7 +91,7 @@ fn second_holder_does_not_pay_again_during_the_commit_of_a_lost_lease() {
 
     // The first gets 503 only if a renewal has noticed the loss before the end of its `COMMIT`.
     let [late, next] = [late, next].map(|it| Reply::read(it).status);
-    assert!(matches!(late, 200 | 503), "{late}");
+    assert_matches!(late, 200 | 503);
     assert_eq!((next, payments()), (200, 1));
 }
 

@@ -1,5 +1,7 @@
 //! Many items in one call.
 
+use std::assert_matches;
+
 use futures_util::future::join_all;
 use redlock_claims::{Added, Claims, Error, MAX_PAYLOAD};
 use redlock_tests::harness::{HANG_LIMIT, own_servers};
@@ -145,7 +147,7 @@ async fn repeated_id_fails_only_if_its_first_valid_item_does() {
     };
     let (results, ()) = tokio::join!(queue.add_many(&items), hang_after_first_batch);
 
-    assert!(matches!(results[0], Err(Error::PayloadTooLarge { .. })));
+    assert_matches!(results[0], Err(Error::PayloadTooLarge { .. }));
     assert_eq!(results[1], Ok(Added::New));
     assert_eq!(results[2_000], Ok(Added::Known));
     assert!(results[1_999].is_err());

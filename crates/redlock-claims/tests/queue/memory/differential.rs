@@ -1,5 +1,6 @@
 //! Runs the same random calls with the scripts on a real server and on a `MemoryNode`, and compares each reply.
 
+use std::assert_matches;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
@@ -280,8 +281,9 @@ fn claims_and_pages_stop_at_the_same_item() {
         call(0, QueueScript::Counts, &[]),
         call(0, QueueScript::List, &["failed", "256"]),
     ]);
-    assert!(
-        matches!(&compare(&steps)[..], [.., Reply::Int(0), _, Reply::Array(page)] if page.len() == 32)
+    assert_matches!(
+        &compare(&steps)[..],
+        [.., Reply::Int(0), _, Reply::Array(page)] if page.len() == 32
     );
 }
 

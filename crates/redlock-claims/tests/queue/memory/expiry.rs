@@ -1,5 +1,7 @@
 //! Claims that run out by the clock of their worker.
 
+use std::assert_matches;
+
 use redlock_tokio::{Error, LossReason};
 
 use super::start;
@@ -33,19 +35,13 @@ async fn replaced_worker_learns_that_its_claim_has_expired() {
     );
 
     let [first, second, third] = <[_; 3]>::try_from(stale).unwrap();
-    assert!(matches!(
-        first.extend(ms(1_000)).await,
-        Err(Error::LockLost(_))
-    ));
+    assert_matches!(first.extend(ms(1_000)).await, Err(Error::LockLost(_)));
     for ended in [
         first.complete().await,
         second.retry_in(ms(0)).await,
         third.release().await,
     ] {
-        assert!(
-            matches!(ended, Err(Error::LockLost(lost)) if lost.reason == LossReason::Expired),
-            "{ended:?}"
-        );
+        assert_matches!(ended, Err(Error::LockLost(lost)) if lost.reason == LossReason::Expired);
     }
     assert_eq!(numbers(&patient).await, [0, 0, 1, 0]);
     assert!(current.is_valid());

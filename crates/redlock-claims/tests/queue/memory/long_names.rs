@@ -1,5 +1,7 @@
 //! The name of a queue has the same limit as that of a resource.
 
+use std::assert_matches;
+
 use redlock_tokio::claims::{Claims, Error};
 use redlock_tokio::{ConfigError, Error as LeaseError};
 
@@ -17,7 +19,7 @@ async fn name_beyond_the_limit_is_refused() {
     let Error::Lease(LeaseError::Config(error)) = refused else {
         panic!("{refused}");
     };
-    assert!(matches!(error, ConfigError::TooMany { max: LIMIT, .. }));
+    assert_matches!(error, ConfigError::TooMany { max: LIMIT, .. });
     assert!(error.to_string().contains("bytes in names"), "{error}");
 }
 

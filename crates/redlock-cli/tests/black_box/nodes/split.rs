@@ -1,5 +1,6 @@
 //! `redlock check` fails if the clients of one node can get different primaries, and only then.
 
+use std::assert_matches;
 use std::thread;
 
 use redis::cmd;
@@ -246,7 +247,7 @@ fn error(url: &str, kind: &str) -> String {
 #[track_caller]
 fn assert_no_error(url: &str) {
     let finished = check(url);
-    assert!(matches!(finished.code, 0 | 1), "{finished:?}");
+    assert_matches!(finished.code, 0 | 1, "{finished:?}");
 }
 
 /// Gives a host name one address for each target. Returns it with its port.

@@ -181,6 +181,7 @@ impl LeaseMachine {
 mod tests {
     use alloc::sync::Arc;
     use alloc::vec::Vec;
+    use core::assert_matches;
     use core::time::Duration;
 
     use super::*;
@@ -302,7 +303,7 @@ mod tests {
             };
             assert_eq!(command.deadline, at(deadline));
             machine.handle_reply(at(350), command.id, Ok(Reply::Ok));
-            assert!(matches!(machine.phase, Phase::Held(_)), "{machine:?}");
+            assert_matches!(machine.phase, Phase::Held(_), "{machine:?}");
         }
     }
 

@@ -8,6 +8,8 @@ mod fencing;
 mod restore;
 mod span;
 
+use std::assert_matches;
+
 use redlock_core::{
     Command, CommandId, FencingToken, Instant, Intent, NodeId, Patience, Token, Ttl,
 };
@@ -216,8 +218,9 @@ impl Promises {
                         self.settings.spec.config().repair(),
                         "a repair although `repair` is off"
                     );
-                    assert!(
-                        matches!(intent, Intent::SetNxPx { .. }),
+                    assert_matches!(
+                        intent,
+                        Intent::SetNxPx { .. },
                         "a repair with a fencing token"
                     );
                     return;

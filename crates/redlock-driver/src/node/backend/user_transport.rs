@@ -134,6 +134,7 @@ impl KeyWatch for StreamWatch {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::future::Future;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Duration;
@@ -292,10 +293,7 @@ mod tests {
             .lock("r");
         assert_eq!(by_clock.acquire().await.unwrap().fencing_token(), None);
         let refused = by_clock.fencing("counter").acquire().await;
-        assert!(
-            matches!(refused, Err(Error::FencingUnsupported(_))),
-            "{refused:?}"
-        );
+        assert_matches!(refused, Err(Error::FencingUnsupported(_)));
     }
 
     #[tokio::test(start_paused = true)]
@@ -330,11 +328,8 @@ mod tests {
         let [check, ttl] = &report.findings[..] else {
             panic!("{report:?}")
         };
-        assert!(
-            matches!(check.kind, FindingKind::CheckFailed { .. }),
-            "{check}"
-        );
-        assert!(matches!(ttl.kind, FindingKind::ShortTtl { .. }), "{ttl}");
+        assert_matches!(check.kind, FindingKind::CheckFailed { .. }, "{check}");
+        assert_matches!(ttl.kind, FindingKind::ShortTtl { .. }, "{ttl}");
         assert_eq!(report.worst(), Some(Severity::Warning));
 
         assert_eq!(mock.closed.load(Ordering::Relaxed), 0);

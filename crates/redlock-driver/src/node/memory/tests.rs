@@ -1,5 +1,6 @@
 //! Tests of the server in memory.
 
+use std::assert_matches;
 use std::pin::pin;
 
 use futures_util::future::{join_all, select};
@@ -176,8 +177,9 @@ async fn replies_of_dropped_futures_do_not_accumulate() {
     let held = (0..MemoryNode::MAX_PENDING).map(|_| server.send(&runtime, &set(OURS)));
     let held = held.collect::<Vec<_>>();
     let refused = server.send(&runtime, &set(OURS)).await;
-    assert!(
-        matches!(refused, Err(Fault::NotExecuted(cause)) if cause.kind() == CauseKind::Overloaded)
+    assert_matches!(
+        refused,
+        Err(Fault::NotExecuted(cause)) if cause.kind() == CauseKind::Overloaded
     );
     drop(held);
 }
@@ -203,9 +205,7 @@ async fn changing_a_fault_wakes_waiting_futures() {
     tokio::time::sleep(millis(100)).await;
     server.restart_empty();
     let (result, elapsed) = broken.await.unwrap().unwrap();
-    assert!(
-        matches!(result, Err(Fault::Unknown(cause)) if cause.kind() == CauseKind::Disconnected)
-    );
+    assert_matches!(result, Err(Fault::Unknown(cause)) if cause.kind() == CauseKind::Disconnected);
     assert_eq!(elapsed, millis(100));
     assert!(server.keys().is_empty());
 }
@@ -216,13 +216,14 @@ async fn other_faults_reach_the_node() {
     let server = MemoryServer::new(runtime);
     server.refuse(true);
     let refused = server.send(&runtime, &set(OURS)).await;
-    assert!(
-        matches!(refused, Err(Fault::NotExecuted(cause)) if cause.kind() == CauseKind::Unreachable)
+    assert_matches!(
+        refused,
+        Err(Fault::NotExecuted(cause)) if cause.kind() == CauseKind::Unreachable
     );
     server.refuse(false);
     server.set_read_only(true);
     let reply = server.send(&runtime, &set(OURS)).await;
-    assert!(matches!(reply, Ok(Reply::Error(error)) if error.code() == "READONLY"));
+    assert_matches!(reply, Ok(Reply::Error(error)) if error.code() == "READONLY");
     server.set_read_only(false);
 
     server.lose_requests(true);

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use redlock_core::{Cause, CauseKind, ServerError};
 
 use super::*;
@@ -240,10 +242,7 @@ fn reply_to_the_delete_is_not_taken_for_that_of_the_acquire() {
     let mut syntax = SyntaxNegotiation::new(capabilities, &acquire);
     syntax.on_reply(capabilities, &acquire, || true, unknown_command());
     let next = syntax.on_reply(capabilities, &acquire, || false, Ok(Reply::Int(0)));
-    assert!(
-        matches!(next, Next::Done(Err(Fault::NotExecuted(_)))),
-        "{next:?}"
-    );
+    assert_matches!(next, Next::Done(Err(Fault::NotExecuted(_))));
 }
 
 #[test]

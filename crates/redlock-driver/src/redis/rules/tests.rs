@@ -1,6 +1,7 @@
 //! Runs the machine with random requests, replies, faults and times, and judges it by the bytes
 //! that it writes.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::BuildHasher as _;
 use std::io;
@@ -618,7 +619,7 @@ fn acquire_does_not_move_to_another_primary_behind_its_release() {
     let waiting = new.waiting().entries().iter().map(|entry| entry.sink);
     assert_eq!(Vec::from_iter(waiting), [Some(2)]);
     let reply = replies_of(&mut new).pop_front().unwrap().into_parts();
-    assert!(matches!(reply, (1, _, Err(Fault::NotExecuted(_)))));
+    assert_matches!(reply, (1, _, Err(Fault::NotExecuted(_))));
 }
 
 #[test]

@@ -174,6 +174,7 @@ const TIMER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::time::Duration;
 
     use futures_util::FutureExt as _;
@@ -251,7 +252,7 @@ mod tests {
         let sent = tokio::spawn(node.send(&delete(1, 10)));
         tokio::task::yield_now().await;
         server.hang_up(0);
-        assert!(matches!(sent.await.unwrap(), Err(Fault::Unknown(_))));
+        assert_matches!(sent.await.unwrap(), Err(Fault::Unknown(_)));
         let again = tokio::spawn(node.send(&delete(1, 10)));
         tokio::task::yield_now().await;
         server.reply(0, 1, Ok(Value::Int(1)));

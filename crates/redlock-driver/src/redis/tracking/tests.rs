@@ -1,5 +1,6 @@
 //! Watches report each change of a key, and end with the connection.
 
+use std::assert_matches;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
@@ -370,7 +371,7 @@ fn watch_without_a_runtime_reports_nothing() {
     for _ in 0..3 {
         let watch = tracking.watch(&"k".into());
         let state = watch.and_then(|mut watch| poll_fn(|cx| watch.poll_state(cx)).now_or_never());
-        assert!(matches!(state, Some(KeyState::Ended) | None));
+        assert_matches!(state, Some(KeyState::Ended) | None);
     }
     assert_eq!(server.dialled(), 0);
 }

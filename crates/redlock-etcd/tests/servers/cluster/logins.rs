@@ -1,5 +1,6 @@
 //! When a manager logs in, and how often.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -76,7 +77,7 @@ async fn command_that_is_given_up_for_a_new_token_may_be_executed() {
         relay.clear();
         relay.refuse("Txn", DENIED);
     });
-    assert!(matches!(reply, Err(Fault::Unknown(_))), "{reply:?}");
+    assert_matches!(reply, Err(Fault::Unknown(_)));
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! An address of the node leads to another cluster.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use redlock_driver::topology::{Severity, Trial};
@@ -67,10 +68,7 @@ async fn new_client_takes_the_cluster_of_most_addresses_and_verify_names_the_oth
     let mixed = EtcdNode::new([&other, &ours, &ours].map(address));
     let newcomer = locker(mixed, patient());
     let second = newcomer.lock("locks/r").try_acquire().await;
-    assert!(
-        matches!(&second, Err(Error::NotAcquired(failure)) if failure.is_taken()),
-        "{second:?}"
-    );
+    assert_matches!(&second, Err(Error::NotAcquired(failure)) if failure.is_taken());
 
     let trial = Trial::default().key_prefix("locks/");
     let report = newcomer.verify_with(HANG_LIMIT, &trial).await.unwrap();

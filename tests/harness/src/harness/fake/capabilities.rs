@@ -1,5 +1,6 @@
 //! Which commands that compare before they write a server supports.
 
+use std::assert_matches;
 use std::fmt;
 
 use redis::cmd;
@@ -74,7 +75,7 @@ impl Capabilities {
                 .query::<Option<i64>>(&mut connection);
             match tried {
                 Ok(reply) => {
-                    assert!(matches!(reply, None | Some(0)), "{name}: {reply:?}");
+                    assert_matches!(reply, None | Some(0), "{name}: {reply:?}");
                     true
                 }
                 Err(error) => {

@@ -161,6 +161,8 @@ const MAX_QUEUED_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::harness::util::clock::now;
 
@@ -221,7 +223,7 @@ mod tests {
     fn bytes_are_delivered_when_the_delay_ends() {
         let (mut queue, t) = (ByteQueue::default(), now());
         queue.push(t, b"a");
-        assert!(matches!(queue.next(t, SLOW), Step::WaitUntil(_)));
+        assert_matches!(queue.next(t, SLOW), Step::WaitUntil(_));
         assert_eq!(queue.next(t, OPEN), deliver(b"a"));
     }
 

@@ -1,5 +1,6 @@
 //! The rights that `docs/operations.md` names are sufficient, and each of them is needed.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
@@ -40,8 +41,9 @@ async fn use_lease<R: Adapter>(server: &Server, protocol: &str) -> Result<(), Er
     for lock in locks {
         let lease = lock.acquire().await?;
         lease.extend(2 * LONG).await?;
-        assert!(
-            matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+        assert_matches!(
+            lock.acquire().await,
+            Err(Error::NotAcquired(failure)) if failure.is_taken()
         );
         lease.release().await?;
     }

@@ -1,5 +1,6 @@
 //! Commands that compare the token before they delete or extend a key: in scripts, and as single commands.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -80,10 +81,7 @@ pub async fn leases_work_without_scripts_if_the_server_compares<R: Adapter>() {
     // A manager's first acquire sends a delete first, to find out whether it could release.
     let new: Manager<R> = Manager::single(&url, config()).unwrap();
     let refused = new.lock("lock:hash").try_acquire().await.unwrap_err();
-    assert!(
-        matches!(&refused, Error::NotAcquired(it) if it.is_taken()),
-        "{refused}"
-    );
+    assert_matches!(&refused, Error::NotAcquired(it) if it.is_taken());
 
     // A fencing token always needs a script.
     let fenced = manager
@@ -228,15 +226,9 @@ pub async fn forbidden_get_is_an_error_for_one_key_and_a_loss_for_several<R: Ada
     set_user(&["-set"]);
 
     let extended = lease.extend(ms(20_000)).await;
-    assert!(
-        matches!(extended, Err(Error::NotExtended(_))),
-        "{extended:?}"
-    );
+    assert_matches!(extended, Err(Error::NotExtended(_)));
     let released = lease.release().await;
-    assert!(
-        matches!(released, Err(Error::NotReleased(_))),
-        "{released:?}"
-    );
+    assert_matches!(released, Err(Error::NotReleased(_)));
 
     // The scripts for several keys take each key that they cannot read for another client's.
     assert_eq!(several.extend(ms(20_000)).await, Err(REFUSED));
@@ -434,10 +426,7 @@ pub async fn commands_change_after_a_failover<R: Adapter>() {
         server.fail_over_to(after);
         // The connection was closed, and the first command may be sent on it.
         let result = lease.extend(ms(30_000)).await;
-        assert!(
-            matches!(result, Ok(()) | Err(Error::NotExtended(_))),
-            "{result:?}"
-        );
+        assert_matches!(result, Ok(()) | Err(Error::NotExtended(_)));
         lease.extend(ms(30_000)).await.unwrap();
         lease.release().await.unwrap();
         cycle(&manager).await;

@@ -1,5 +1,7 @@
 //! URLs: sockets, credentials, databases, and names whose address changes.
 
+use std::assert_matches;
+
 use redlock_driver::{Config, Error, Manager};
 
 use crate::harness::{
@@ -32,8 +34,9 @@ async fn use_lease<R: Adapter>(url: &str, get: impl Fn(&str) -> Option<String>) 
                 "{url}"
             );
             lease.extend(2 * LONG).await.unwrap();
-            assert!(
-                matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+            assert_matches!(
+                lock.acquire().await,
+                Err(Error::NotAcquired(failure)) if failure.is_taken()
             );
             lease.release().await.unwrap();
             assert_eq!(get(&key), None, "{url}");

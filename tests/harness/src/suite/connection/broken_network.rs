@@ -1,5 +1,6 @@
 //! Faults of the network: what a caller sees, how soon, and what is left on the node.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +58,7 @@ pub async fn a_connection_that_is_half_open<R: Adapter>() {
     relay.black_hole_existing();
     let (released, took) = by_deadline::<R, _>(SHORT_TIMEOUT, lease.release()).await;
     let seen = released.unwrap_err();
-    assert!(matches!(seen, Error::NotReleased(_)), "{seen}");
+    assert_matches!(seen, Error::NotReleased(_));
     assert!(took >= SHORT_TIMEOUT, "{took:?}");
     wait_until_deleted::<R>(&node, &key).await;
 
@@ -130,8 +131,9 @@ pub async fn a_release_cut_in_mid_flight<R: Adapter>() {
     })
     .await;
     let seen = released.unwrap_err();
-    assert!(
-        matches!(seen, Error::NotReleased(_)),
+    assert_matches!(
+        seen,
+        Error::NotReleased(_),
         "the outcome is unknown: {seen}"
     );
     assert!(seen.to_string().contains("connection lost"), "{seen}");
@@ -145,10 +147,7 @@ pub async fn a_release_cut_in_mid_flight<R: Adapter>() {
         let released = lease.release().await;
         assert_eq!(node.get(&key), None);
         if let Err(seen) = released {
-            break assert!(
-                matches!(seen, Error::NotReleased(_)),
-                "not reported as lost: {seen}"
-            );
+            break assert_matches!(seen, Error::NotReleased(_), "not reported as lost: {seen}");
         }
         // The machine was paused, so that the idle connection was tested, and replaced before the delete.
     }

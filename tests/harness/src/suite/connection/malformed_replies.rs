@@ -1,5 +1,7 @@
 //! Replies that no server sends, and that the runtime's threads must survive.
 
+use std::assert_matches;
+
 use redlock_driver::{Error, Manager};
 
 use crate::harness::{FakeReply, FakeServer, HANG_LIMIT};
@@ -68,5 +70,5 @@ pub async fn surplus_reply_is_not_used_for_the_next_command<R: Adapter>() {
         Manager::single(server.url(), long_timeouts().build().unwrap()).unwrap();
     let _lease = manager.lock("first").acquire().await.unwrap();
     let second = manager.lock("second").acquire().await;
-    assert!(matches!(second, Err(Error::NotAcquired(_))), "{second:?}");
+    assert_matches!(second, Err(Error::NotAcquired(_)));
 }

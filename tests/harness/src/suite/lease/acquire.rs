@@ -1,5 +1,7 @@
 //! Acquires on real servers: who gets the lease, and which error the others get.
 
+use std::assert_matches;
+
 use redlock_driver::{
     Config, ConfigError, Error, Manager, NotAcquired, NotAcquiredReason, Obstacle, Outcome,
 };
@@ -206,14 +208,12 @@ pub async fn failure_reasons_are_distinguished<R: Adapter>() {
     let (waited, took) =
         by_deadline::<R, _>(ms(200), manager.lock(key.clone()).acquire_within(ms(200))).await;
     let waited = refusal(waited.unwrap_err());
-    assert!(
-        matches!(
-            waited.reason,
-            NotAcquiredReason::WaitedInVain {
-                seen: Obstacle::Taken,
-                ..
-            }
-        ),
+    assert_matches!(
+        waited.reason,
+        NotAcquiredReason::WaitedInVain {
+            seen: Obstacle::Taken,
+            ..
+        },
         "{waited}"
     );
     assert!(took >= ms(100), "{took:?}");
@@ -287,10 +287,7 @@ pub async fn duplicate_nodes_are_rejected<R: Adapter>() {
         [a, b, "redis://user:secret@127.0.0.1:7001"],
     ] {
         let refused = Manager::<R>::redlock(twice, Config::default()).unwrap_err();
-        assert!(
-            matches!(refused, ConfigError::DuplicateNode { .. }),
-            "{refused}"
-        );
+        assert_matches!(refused, ConfigError::DuplicateNode { .. });
         assert!(
             refused
                 .to_string()

@@ -1,5 +1,7 @@
 //! Fencing tokens on real servers.
 
+use std::assert_matches;
+
 use redlock_driver::{Config, Error, Manager};
 
 use crate::harness::{HANG_LIMIT, Primary, own_servers, shared_primaries};
@@ -136,7 +138,7 @@ pub async fn invalid_counter_costs_one_vote<R: Adapter>() {
             .acquire()
             .await
             .unwrap_err();
-        assert!(matches!(refused, Error::NotAcquired(_)), "{refused}");
+        assert_matches!(refused, Error::NotAcquired(_));
         assert!(
             refused.to_string().contains("the fencing counter"),
             "{counter:?}: {refused}"
@@ -178,23 +180,21 @@ pub async fn counter_is_checked_in_both_protocols<R: Adapter>() {
         let lock = manager.lock(key.clone()).fencing(fence.clone());
 
         let lease = lock.acquire().await.unwrap();
-        assert!(
-            matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+        assert_matches!(
+            lock.acquire().await,
+            Err(Error::NotAcquired(failure)) if failure.is_taken()
         );
         lease.extend(2 * LONG).await.unwrap();
         nodes[0].set(&key, "another client");
-        assert!(matches!(
-            lease.extend(2 * LONG).await,
-            Err(Error::LockLost(_))
-        ));
-        assert!(matches!(lease.release().await, Err(Error::LockLost(_))));
+        assert_matches!(lease.extend(2 * LONG).await, Err(Error::LockLost(_)));
+        assert_matches!(lease.release().await, Err(Error::LockLost(_)));
         nodes[0].del(&key);
         // Without fencing, other commands are used.
         let plain = manager.lock(key.clone()).acquire().await.unwrap();
-        assert!(matches!(
+        assert_matches!(
             manager.lock(key.clone()).acquire().await,
             Err(Error::NotAcquired(_))
-        ));
+        );
         plain.release().await.unwrap();
 
         let good = [

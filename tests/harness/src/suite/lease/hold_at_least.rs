@@ -1,5 +1,7 @@
 //! Releases that leave the resource locked for the rest of `hold_at_least`.
 
+use std::assert_matches;
+
 use futures_util::future::{join, join_all};
 use redlock_driver::{Error, Lease, Lock, Manager};
 
@@ -66,8 +68,9 @@ pub async fn span_at_a_minority_is_not_reported_as_released<R: Adapter>() {
         let lease = lock.acquire().await.unwrap();
         relay.refuse(true);
         let released = release_with_a_cut(lease, &relay).await;
-        assert!(
-            matches!(released, Err(Error::NotReleased(_))),
+        assert_matches!(
+            released,
+            Err(Error::NotReleased(_)),
             "{lock:?}: {released:?}"
         );
         assert!(!keeps_span(&nodes[1], lock));
@@ -134,10 +137,7 @@ pub async fn release_that_is_cut_is_sent_again<R: Adapter>() {
             let lock = each_kind(&manager)[kind].clone().hold_at_least(span);
             nodes[2].set_px(lock.resource(), "another client", LONG);
             let released = release_with_a_cut(lock.acquire().await.unwrap(), &relay).await;
-            assert!(
-                matches!(released, Ok(()) | Err(Error::NotReleased(_))),
-                "{released:?}"
-            );
+            assert_matches!(released, Ok(()) | Err(Error::NotReleased(_)));
             let is_free = || {
                 lock.resources()
                     .iter()

@@ -1,5 +1,6 @@
 //! Releases: their results, and the keys that they leave.
 
+use std::assert_matches;
 use std::future::Future;
 use std::pin::pin;
 use std::task::{Context, Waker};
@@ -56,8 +57,9 @@ pub async fn resource_stays_locked_for_the_least_span<R: Adapter>() {
             wait_until_idle(&manager).await;
             let keeps = |node: &&Primary| node.pttl(&key) > 60_000;
             assert_eq!(nodes.iter().filter(keeps).count(), nodes.len());
-            assert!(
-                matches!(lock.try_acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+            assert_matches!(
+                lock.try_acquire().await,
+                Err(Error::NotAcquired(failure)) if failure.is_taken()
             );
             for node in nodes {
                 node.del(&key);
@@ -192,7 +194,7 @@ pub async fn release_succeeds_with_a_minority_down<R: Adapter>() {
     let address = server.address().to_owned();
     server.kill();
     let unsure = lease.release().await.unwrap_err();
-    assert!(matches!(unsure, Error::NotReleased(_)), "{unsure}");
+    assert_matches!(unsure, Error::NotReleased(_));
     assert!(unsure.to_string().contains(&address), "{unsure}");
 }
 
@@ -204,7 +206,7 @@ pub async fn release_keeps_another_clients_key<R: Adapter>() {
     let lease = manager.lock(key.clone()).acquire().await.unwrap();
     nodes[0].set(&key, "another client");
     let lost = lease.release().await.unwrap_err();
-    assert!(matches!(lost, Error::LockLost(_)), "{lost}");
+    assert_matches!(lost, Error::LockLost(_));
     assert_eq!(nodes[0].get(&key).as_deref(), Some("another client"));
     nodes[0].del(&key);
 }

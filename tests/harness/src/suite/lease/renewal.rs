@@ -1,5 +1,7 @@
 //! Extensions and renewals, and how a lost lease is noticed.
 
+use std::assert_matches;
+
 use redlock_driver::{Config, Error, LossReason, Manager, Renewal};
 
 use crate::harness::{HANG_LIMIT, Stopwatch, own_servers, shared_primaries};
@@ -85,10 +87,7 @@ pub async fn extension_refused_by_a_quorum_ends_the_lease<R: Adapter>() {
     nodes[0].del(&key);
     nodes[1].set(&key, "another client");
     let lost = lease.extend(2 * LONG).await.unwrap_err();
-    assert!(
-        matches!(&lost, Error::LockLost(lost) if lost.reason == LossReason::Refused),
-        "{lost}"
-    );
+    assert_matches!(&lost, Error::LockLost(lost) if lost.reason == LossReason::Refused);
     assert!(!lease.is_valid());
     assert_eq!(lease.lost().await, LossReason::Refused);
     assert_eq!(nodes[0].get(&key), None, "an extension creates no key");
@@ -119,7 +118,7 @@ pub async fn failed_extension_keeps_the_lease<R: Adapter>() {
     nodes[1].freeze();
     let before = lease.valid_for();
     let failed = lease.extend(2 * LONG).await.unwrap_err();
-    assert!(matches!(failed, Error::NotExtended(_)), "{failed}");
+    assert_matches!(failed, Error::NotExtended(_));
     assert!(
         lease.is_valid() && lease.valid_for() < before,
         "the validity has not changed"
@@ -128,7 +127,7 @@ pub async fn failed_extension_keeps_the_lease<R: Adapter>() {
     nodes[1].thaw();
     let watch = Stopwatch::start();
     while let Err(failed) = lease.extend(ms(2_000)).await {
-        assert!(matches!(failed, Error::NotExtended(_)), "{failed}");
+        assert_matches!(failed, Error::NotExtended(_));
         assert!(
             watch.elapsed() < HANG_LIMIT,
             "the extension still fails: {failed}"

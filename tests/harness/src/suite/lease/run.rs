@@ -1,5 +1,6 @@
 //! Work under a lease, and the end of a manager.
 
+use std::assert_matches;
 use std::cell::Cell;
 
 use redlock_driver::{Error, LockLost, LossReason, Renewal, RunError};
@@ -93,7 +94,7 @@ pub async fn error_of_the_work_is_returned<R: Adapter>() {
     let result = lease.run(async { Err::<(), _>("error of the work") }).await;
     assert_eq!(result, Ok(Err("error of the work")));
     let release = lease.release().await.unwrap_err();
-    assert!(matches!(release, Error::NotReleased(_)), "{release}");
+    assert_matches!(release, Error::NotReleased(_));
     nodes.iter().for_each(|node| node.thaw());
 }
 
@@ -121,10 +122,7 @@ pub async fn validity_checks_need_no_network<R: Adapter>() {
         .await;
     };
     let (extended, ()) = futures_util::future::join(lease.extend(LONG), ask).await;
-    assert!(
-        matches!(extended, Err(Error::NotExtended(_))),
-        "{extended:?}"
-    );
+    assert_matches!(extended, Err(Error::NotExtended(_)));
 }
 
 pub async fn run_releases_the_lease<R: Adapter>() {
@@ -194,8 +192,9 @@ pub async fn close_releases_every_lease<R: Adapter>() {
     assert!(cancelled.unwrap_err().to_string().contains("cancelled"));
     assert_eq!(lost.await, LossReason::Closed);
     assert!(!lease.is_valid());
-    assert!(
-        matches!(lease.release().await, Err(Error::LockLost(lost)) if lost.reason == LossReason::Closed)
+    assert_matches!(
+        lease.release().await,
+        Err(Error::LockLost(lost)) if lost.reason == LossReason::Closed
     );
     assert_eq!(nodes_with_key(&nodes, &held), 0);
     assert_eq!(

@@ -1,5 +1,6 @@
 //! Several resources: leases on all of them, and on one of them.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -78,7 +79,7 @@ pub async fn caller_holds_nothing_while_a_part_is_taken<R: Adapter>() {
                 .starts_with(&format!("{taken}: not acquired")),
             "{refused}"
         );
-        assert!(matches!(refused.into(), Error::NotAcquired(failure) if failure.is_taken()));
+        assert_matches!(refused.into(), Error::NotAcquired(failure) if failure.is_taken());
         wait_until_idle(&waiter).await;
         assert_eq!(nodes_with_key(nodes, &free), 0);
 
@@ -273,9 +274,6 @@ pub async fn lock_all_is_taken_while_a_node_is_down<R: Adapter>() {
         .take(10)
     {
         let refused = lock.try_acquire().await.unwrap_err();
-        assert!(
-            matches!(&refused, Error::NotAcquired(failure) if failure.is_taken()),
-            "{refused}"
-        );
+        assert_matches!(&refused, Error::NotAcquired(failure) if failure.is_taken());
     }
 }

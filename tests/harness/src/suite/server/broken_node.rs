@@ -3,6 +3,7 @@
 //! Each test disturbs the only node of a manager. Most tests
 //! also show that the same node does not delay a lease on three nodes.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -73,7 +74,7 @@ pub async fn a_node_that_is_killed<R: Adapter>() {
     node.kill();
     let (released, took) = timed(lease.release()).await;
     let seen = released.unwrap_err();
-    assert!(matches!(seen, Error::NotReleased(_)), "{seen}");
+    assert_matches!(seen, Error::NotReleased(_));
     assert!(took < WITHOUT_WAITING, "{took:?}");
     let (acquired, at_once) = timed(manager.lock("killed").acquire()).await;
     let down = fault_text(acquired);
@@ -106,7 +107,7 @@ pub async fn a_node_that_restarts_empty_without_a_guard<R: Adapter>() {
     assert!(took < WITHOUT_WAITING, "{took:?}");
     assert_eq!(node.keys(), Vec::<String>::new());
     assert_outvoted::<R>(node.url()).await;
-    assert!(matches!(lease.release().await, Err(Error::LockLost(_))));
+    assert_matches!(lease.release().await, Err(Error::LockLost(_)));
     wait_until_empty::<R>(&node).await;
 }
 

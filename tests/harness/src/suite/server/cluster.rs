@@ -3,6 +3,8 @@
 //! These tests are not in [`suite!`](macro@crate::suite), because each adapter connects to a cluster in its own way.
 //! They have a macro of their own, [`cluster_suite!`](macro@crate::cluster_suite).
 
+use std::assert_matches;
+
 use redlock_driver::{ConfigError, Connection, Error, LossReason, Manager, Node};
 
 use crate::harness::{Cluster, HANG_LIMIT, may_own_servers};
@@ -52,10 +54,10 @@ pub async fn leases_work_on_every_shard<R: Adapter, C: Connection>(
         .lock_any(["{a}:gpu", "{b}:gpu"])
         .fencing("{a}:fence");
     for _ in 0..20 {
-        assert!(matches!(
+        assert_matches!(
             any.acquire().await,
             Err(Error::Config(ConfigError::CrossSlot { .. }))
-        ));
+        );
     }
     let mut shards = std::collections::BTreeSet::new();
     for tag in TAGS {
@@ -74,10 +76,7 @@ pub async fn leases_work_on_every_shard<R: Adapter, C: Connection>(
                 Some(lease.token().to_hex().as_str())
             );
             let taken = lock.acquire().await.unwrap_err();
-            assert!(
-                matches!(&taken, Error::NotAcquired(failure) if failure.is_taken()),
-                "{taken}"
-            );
+            assert_matches!(&taken, Error::NotAcquired(failure) if failure.is_taken());
             lease.extend(ms(600_000)).await.unwrap();
             assert!(shard.pttl(&key) > 300_000);
             let renewed = manager.stats().renewed;
@@ -121,21 +120,15 @@ pub async fn leases_work_on_every_shard<R: Adapter, C: Connection>(
         .acquire()
         .await
         .unwrap_err();
-    assert!(
-        matches!(refused, Error::Config(ConfigError::CrossSlot { .. })),
-        "{refused}"
-    );
+    assert_matches!(refused, Error::Config(ConfigError::CrossSlot { .. }));
     let refused = manager
         .lock_all(["orders:1", "orders:2"])
         .acquire()
         .await
         .unwrap_err();
-    assert!(
-        matches!(
-            refused,
-            Error::Config(ConfigError::ResourcesCrossSlot { .. })
-        ),
-        "{refused}"
+    assert_matches!(
+        refused,
+        Error::Config(ConfigError::ResourcesCrossSlot { .. })
     );
     assert_eq!(
         before,

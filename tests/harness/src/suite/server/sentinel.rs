@@ -1,5 +1,7 @@
 //! One logical node behind sentinels, and what a failover does to its leases.
 
+use std::assert_matches;
+
 use redlock_driver::topology::Role;
 use redlock_driver::{Config, Error, LossReason, Manager, Node, NotAcquiredReason};
 
@@ -134,16 +136,13 @@ pub async fn failover_keeps_or_reports_each_lease<R: Adapter>() {
     .await;
     assert_eq!(lost.await, LossReason::Refused, "{:?}", watch.elapsed());
     assert!(!forgotten.is_valid() && forgotten.valid_for().is_zero());
-    assert!(matches!(
+    assert_matches!(
         forgotten.extend(2 * LONG).await,
         Err(Error::LockLost(_) | Error::NotHeld(_))
-    ));
+    );
     // An extension reaches the new primary too.
     let refused = unrenewed.extend(2 * LONG).await.unwrap_err();
-    assert!(
-        matches!(&refused, Error::LockLost(lost) if lost.reason == LossReason::Refused),
-        "{refused}"
-    );
+    assert_matches!(&refused, Error::LockLost(lost) if lost.reason == LossReason::Refused);
     assert!(!unrenewed.is_valid());
 
     // The lease whose key was replicated is renewed, and still excludes others.
@@ -158,10 +157,7 @@ pub async fn failover_keeps_or_reports_each_lease<R: Adapter>() {
         Some(kept.token().to_hex().as_str())
     );
     let taken = manager.lock("kept").try_acquire().await.unwrap_err();
-    assert!(
-        matches!(&taken, Error::NotAcquired(failure) if failure.is_taken()),
-        "{taken}"
-    );
+    assert_matches!(&taken, Error::NotAcquired(failure) if failure.is_taken());
     let second = manager.lock("forgotten").try_acquire().await.unwrap();
     assert!(!forgotten.is_valid());
     drop((forgotten, unrenewed));

@@ -1,5 +1,6 @@
 //! Invalid settings are rejected before anything is sent, and the message names the setting and its limit.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use redlock_driver::{Config, ConfigError, Error, Manager};
@@ -43,7 +44,7 @@ pub async fn invalid_ttls_are_rejected_before_sending<R: Adapter>() {
     let lease = manager.lock(key.clone()).acquire().await.unwrap();
     for ttl in odd {
         let refused = lease.extend(ttl).await.unwrap_err();
-        assert!(matches!(refused, Error::Config(_)), "{refused}");
+        assert_matches!(refused, Error::Config(_));
         let left = nodes[0].pttl(&key);
         assert!((1..=most).contains(&left), "the key has its expiry: {left}");
     }
@@ -67,10 +68,7 @@ pub async fn invalid_ttls_are_rejected_before_sending<R: Adapter>() {
 pub async fn invalid_drift_factors_are_rejected<R: Adapter>() {
     for factor in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY, -0.1, 1.0, 2.0] {
         let refused = Config::builder().drift_factor(factor).build().unwrap_err();
-        assert!(
-            matches!(refused, ConfigError::DriftFactor { .. }),
-            "{refused}"
-        );
+        assert_matches!(refused, ConfigError::DriftFactor { .. });
     }
     let refused = Config::builder()
         .ttl(ms(10))
@@ -93,10 +91,7 @@ pub async fn invalid_resources_and_addresses_are_rejected<R: Adapter>() {
     ] {
         let refused = Manager::<R>::single(url, Config::default()).unwrap_err();
         let message = refused.to_string();
-        assert!(
-            matches!(refused, ConfigError::InvalidNode { .. }),
-            "{url}: {message}"
-        );
+        assert_matches!(refused, ConfigError::InvalidNode { .. }, "{url}: {message}");
         assert!(!message.contains("hunter2"), "{message}");
     }
     let nodes = shared_primaries(3);
@@ -107,11 +102,8 @@ pub async fn invalid_resources_and_addresses_are_rejected<R: Adapter>() {
     let refused = single.lock("r").fencing("").acquire().await.unwrap_err();
     assert_eq!(refused.to_string(), "fencing key is empty: name a key");
     let refused = single.lock("r").fencing("r").acquire().await.unwrap_err();
-    assert!(
-        matches!(
-            refused,
-            Error::Config(ConfigError::FencingKeyIsResource { .. })
-        ),
-        "{refused}"
+    assert_matches!(
+        refused,
+        Error::Config(ConfigError::FencingKeyIsResource { .. })
     );
 }

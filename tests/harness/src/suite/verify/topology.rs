@@ -1,5 +1,7 @@
 //! `Manager::verify` finds nodes that are unsuitable for leases.
 
+use std::assert_matches;
+
 use redlock_driver::topology::{Finding, FindingKind, Severity, TopologyReport};
 use redlock_driver::{Config, Manager};
 
@@ -196,7 +198,7 @@ pub async fn eviction_missing_persistence_and_replicas_are_found<R: Adapter>() {
         .await
         .unwrap();
     let kinds = kinds(&report);
-    assert!(matches!(
+    assert_matches!(
         kinds[..2],
         [
             FindingKind::Replica,
@@ -205,7 +207,7 @@ pub async fn eviction_missing_persistence_and_replicas_are_found<R: Adapter>() {
             FindingKind::MayEvict { limited: true, .. },
             FindingKind::Replica
         ]
-    ));
+    );
     assert!(
         kinds.contains(&&FindingKind::ForgetsOnRestart { snapshots: false }),
         "{kinds:?}"
@@ -256,8 +258,9 @@ pub async fn silent_nodes_are_reported_by_the_deadline<R: Adapter>() {
     let url = format!("redis://poor:secret@{}/", healthy.address());
     let manager: Manager<R> = Manager::single(url, Config::default()).unwrap();
     let report = manager.verify(HANG_LIMIT).await.unwrap();
-    assert!(
-        matches!(kinds(&report)[..], [FindingKind::Unchecked { .. }]),
+    assert_matches!(
+        kinds(&report)[..],
+        [FindingKind::Unchecked { .. }],
         "{report:?}"
     );
     assert_eq!(report.worst(), Some(Severity::Warning));

@@ -1,5 +1,7 @@
 //! `Manager::verify` acquires a trial lease, and finds servers that look suitable but cannot keep a lease.
 
+use std::assert_matches;
+
 use futures_util::future::join_all;
 use redlock_driver::topology::{Finding, FindingKind, Severity, TopologyReport, Trial};
 use redlock_driver::{Config, Manager, Operation};
@@ -155,14 +157,12 @@ pub async fn trial_lease_that_cannot_be_released_expires_soon<R: Adapter>() {
     let (server, url) = without_rights(&[&["del"], &compare_commands()[..]].concat());
     let report = single::<R>(url).verify(ms(5_000)).await.unwrap();
     let finding = find(&report, "no-lease");
-    assert!(
-        matches!(
-            finding.kind,
-            FindingKind::NoLease {
-                operation: Operation::Release,
-                ..
-            }
-        ),
+    assert_matches!(
+        finding.kind,
+        FindingKind::NoLease {
+            operation: Operation::Release,
+            ..
+        },
         "{finding}"
     );
     assert_eq!(finding.severity, Severity::Error);
@@ -387,14 +387,12 @@ pub async fn server_that_cannot_extend_leases_is_an_error<R: Adapter>() {
     }
     let finding = find(&report, "no-lease");
     assert_eq!(finding.severity, Severity::Error);
-    assert!(
-        matches!(
-            finding.kind,
-            FindingKind::NoLease {
-                operation: Operation::Extend,
-                ..
-            }
-        ),
+    assert_matches!(
+        finding.kind,
+        FindingKind::NoLease {
+            operation: Operation::Extend,
+            ..
+        },
         "{finding}"
     );
     assert_eq!(server.keys(), [""; 0]);

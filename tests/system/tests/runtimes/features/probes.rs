@@ -1,5 +1,6 @@
 //! One use of each feature. A probe panics if the feature misbehaves, and returns the error if it is refused.
 
+use std::assert_matches;
 use std::thread;
 use std::time::Duration;
 
@@ -232,10 +233,7 @@ impl Probe<'_> {
         let other = self.manager(|config| config).unwrap();
         for resource in resources {
             let result = wait(other.lock(*resource).try_acquire());
-            assert!(
-                matches!(&result, Err(Error::NotAcquired(failure)) if failure.is_taken()),
-                "{result:?}"
-            );
+            assert_matches!(&result, Err(Error::NotAcquired(failure)) if failure.is_taken());
         }
     }
 

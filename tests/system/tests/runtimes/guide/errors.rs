@@ -1,5 +1,6 @@
 //! The listings of the chapter on waiting and errors.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use redlock_tests::manual::commands;
@@ -77,10 +78,10 @@ async fn taken_lock_is_found_in_an_anyhow_error_only_after_map_err() {
     let manager = manager(&server);
 
     let converted = converting::error(&manager).await;
-    assert!(matches!(
+    assert_matches!(
         converted.downcast_ref::<Error>(),
         Some(Error::NotAcquired(failure)) if failure.is_taken()
-    ));
+    );
 
     let result = manager.lock(RESOURCE).run(async |_lease| ()).await;
     let unconverted = anyhow::Error::from(result.unwrap_err());

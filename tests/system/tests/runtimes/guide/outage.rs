@@ -1,5 +1,7 @@
 //! The function of the page on errors that tells an outage from a wrong password.
 
+use std::assert_matches;
+
 use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers};
 use redlock_tests::manual::locker;
 use redlock_tokio::{CauseKind, Config, Error, Manager};
@@ -47,8 +49,9 @@ async fn refused_login_or_missing_permission_is_no_outage() {
         for failure in failures(&manager, resource).await {
             assert!(failure.is_unreachable(), "{failure:?}");
             assert!(!is_outage(&failure), "{failure:?}");
-            assert!(
-                matches!(&failure.quorum.nodes[0].outcome, Outcome::Fault(fault) if fault.cause().kind() == kind),
+            assert_matches!(
+                &failure.quorum.nodes[0].outcome,
+                Outcome::Fault(fault) if fault.cause().kind() == kind,
                 "{failure:?}"
             );
         }

@@ -1,5 +1,6 @@
 //! The queue worker.
 
+use std::assert_matches;
 use std::fs::{self, File};
 use std::process::Command;
 use std::time::Duration;
@@ -200,7 +201,7 @@ async fn loss_of_a_claim_converts_to_the_error_of_the_queue() {
     server.restart_empty();
 
     let error = handle(&claim, std::future::pending()).await.unwrap_err();
-    assert!(matches!(error, Error::Lease(_)), "{error}");
+    assert_matches!(error, Error::Lease(_));
 }
 
 #[test]

@@ -284,6 +284,8 @@ fn check_clocks(servers: &[NamedServer<'_>], config: &Config, findings: &mut Vec
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use redlock_core::{Cause, CauseKind, Operation};
 
     use super::*;
@@ -351,14 +353,12 @@ mod tests {
         let tried = [Tried::Failed(Operation::Acquire, cause)];
         node.min_ttl = Duration::ZERO;
         let findings = check(&[node], &tried, &Config::default(), false);
-        assert!(
-            matches!(
-                &findings[..],
-                [Finding {
-                    kind: FindingKind::NoLease { .. },
-                    ..
-                }]
-            ),
+        assert_matches!(
+            &findings[..],
+            [Finding {
+                kind: FindingKind::NoLease { .. },
+                ..
+            }],
             "{findings:?}"
         );
     }

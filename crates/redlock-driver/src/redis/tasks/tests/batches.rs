@@ -1,6 +1,7 @@
 //! Commands are written in batches and in order, and each gets a result, even when the connection
 //! breaks.
 
+use std::assert_matches;
 use std::sync::Mutex;
 
 use redlock_core::{CommandId, Instant};
@@ -116,8 +117,9 @@ async fn queued_commands_are_written_together_in_order() {
         [1, 2, 3, 4, 5]
     );
     assert_eq!(replies[1].1, Ok(Reply::Nil));
-    assert!(
-        matches!(&replies[2].1, Ok(Reply::Error(error)) if error.code() == "READONLY"),
+    assert_matches!(
+        &replies[2].1,
+        Ok(Reply::Error(error)) if error.code() == "READONLY",
         "{replies:?}"
     );
     assert_eq!(
@@ -307,7 +309,7 @@ fn requests_fail_when_their_runtime_stops_and_close_drops_its_connection() {
         rig
     });
     drop(runtime);
-    assert!(matches!(&*rig.replies(), [(1, Err(Fault::Unknown(_)))]));
+    assert_matches!(&*rig.replies(), [(1, Err(Fault::Unknown(_)))]);
 
     rig.connection.close();
     assert_eq!(rig.server.dropped(), 1);

@@ -1,5 +1,7 @@
 //! Commands and late replies on connections that broke or were replaced.
 
+use std::assert_matches;
+
 use super::*;
 
 #[tokio::test(start_paused = true)]
@@ -89,10 +91,10 @@ async fn command_is_sent_again_on_a_retired_connection() {
     }
     let [acquire, extension] = sent;
     assert_eq!(acquire.now_or_never().unwrap().unwrap(), Ok(Reply::Ok));
-    assert!(matches!(
+    assert_matches!(
         extension.now_or_never().unwrap().unwrap(),
         Ok(Reply::Error(_))
-    ));
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -184,10 +186,7 @@ async fn unwritten_commands_of_a_broken_connection_go_to_the_next() {
         // is unknown.
         for sent in sent {
             let reply = sent.await.unwrap();
-            assert!(
-                matches!(reply, Ok(Reply::Ok) | Err(Fault::NotExecuted(_))),
-                "{reply:?}"
-            );
+            assert_matches!(reply, Ok(Reply::Ok) | Err(Fault::NotExecuted(_)));
             assert!(waiting > 1 || reply == Ok(Reply::Ok));
         }
         let next = send(&node, &set(2, 1_000)).await;
@@ -208,10 +207,7 @@ async fn command_is_moved_to_another_connection_once() {
         settle_all().await;
     }
     let fault = sent.now_or_never().unwrap().unwrap().unwrap_err();
-    assert!(
-        matches!(&fault, Fault::NotExecuted(cause) if cause.kind() == CauseKind::Disconnected),
-        "{fault:?}"
-    );
+    assert_matches!(&fault, Fault::NotExecuted(cause) if cause.kind() == CauseKind::Disconnected);
     assert!(server.dialled() >= 2);
 }
 

@@ -1,5 +1,7 @@
 //! Commands wait for a connection, and failed attempts back off.
 
+use std::assert_matches;
+
 use super::*;
 use crate::redis::testing::unguarded;
 
@@ -161,7 +163,7 @@ async fn late_dial_ends_the_wait_and_goes_on() {
 fn command_without_a_runtime_fails_and_a_later_one_connects() {
     let (server, node) = rig([]);
     let fault = node.send_and_wait(&set(1, 10_000)).now_or_never().unwrap();
-    assert!(matches!(fault, Err(Fault::NotExecuted(_))), "{fault:?}");
+    assert_matches!(fault, Err(Fault::NotExecuted(_)));
     assert_eq!(server.dialled(), 0);
     paused().block_on(served(&server, &node, 0));
 }
@@ -185,7 +187,7 @@ fn node_reconnects_after_its_runtime_stopped_while_connecting() {
 async fn panicking_dial_is_a_failed_dial() {
     let (server, node) = rig([FakeDial::Panic]);
     let fault = send(&node, &set(1, 10_000)).await.await.unwrap();
-    assert!(matches!(fault, Err(Fault::NotExecuted(_))), "{fault:?}");
+    assert_matches!(fault, Err(Fault::NotExecuted(_)));
     after(50).await;
     served(&server, &node, 0).await;
 }

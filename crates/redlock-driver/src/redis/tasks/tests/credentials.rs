@@ -1,5 +1,6 @@
 //! A provider returns the credentials of each connection.
 
+use std::assert_matches;
 use std::sync::Mutex;
 
 use redis::{BasicAuth, RedisResult};
@@ -150,7 +151,7 @@ async fn server_that_wants_a_login_gets_new_credentials() {
         *lock(&password) = Ok("second");
         let sent = send(&node, &set(1, 1_000)).await;
         server.reply(0, 1, Ok(error_reply(refusal)));
-        assert!(matches!(sent.await.unwrap(), Ok(Reply::Error(_))));
+        assert_matches!(sent.await.unwrap(), Ok(Reply::Error(_)));
         settle().await;
         assert_eq!(server.passwords(), ["first", "second"], "{refusal}");
         prove(&server, &node, 1).await;

@@ -1,5 +1,7 @@
 //! A request that may have been executed is never reported as not executed, however it is repeated.
 
+use std::assert_matches;
+
 use super::*;
 
 const UNCLEAR: &str = "ERR Command is not available: 'EVAL'";
@@ -60,10 +62,7 @@ async fn node_that_goes_down_keeps_the_doubt() {
         let (server, node) = rig([FakeDial::Accept, FakeDial::Refuse]);
         let sent = send(&node, &request).await;
         server.hang_up(0);
-        assert!(
-            matches!(sent.await.unwrap(), Err(Fault::Unknown(_))),
-            "{request:?}"
-        );
+        assert_matches!(sent.await.unwrap(), Err(Fault::Unknown(_)), "{request:?}");
     }
 }
 
@@ -75,6 +74,6 @@ async fn one_error_for_a_whole_batch_leaves_all_of_it_unknown() {
     server.reply(0, 0, Ok(Value::Int(1)));
     server.reply(0, 1, error_reply("LOADING").extract_error());
     for sent in sent {
-        assert!(matches!(sent.await.unwrap(), Err(Fault::Unknown(_))));
+        assert_matches!(sent.await.unwrap(), Err(Fault::Unknown(_)));
     }
 }

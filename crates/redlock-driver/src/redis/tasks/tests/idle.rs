@@ -1,5 +1,7 @@
 //! A connection that was idle may be dead.
 
+use std::assert_matches;
+
 use crate::redis::testing::unguarded;
 
 use super::*;
@@ -208,7 +210,7 @@ async fn acquire_on_a_forgotten_connection_is_stale_and_its_release_follows_it()
     let released = send(&node, &delete(1, 1_500)).await;
     assert_eq!(server.calls(0)[1..], ["SET 01", "EVAL 01"]);
     server.reply(1, 1, Ok(Value::Int(0)));
-    assert!(matches!(released.await.unwrap(), Err(Fault::Unknown(_))));
+    assert_matches!(released.await.unwrap(), Err(Fault::Unknown(_)));
     assert!(
         node.settled().now_or_never().is_some(),
         "closing does not wait for the dead connection"

@@ -1,5 +1,7 @@
 //! What a node sends to a server that is late, and when its own task is.
 
+use std::assert_matches;
+
 use redlock_core::Instant;
 
 use super::*;
@@ -65,7 +67,7 @@ async fn unwritten_acquire_costs_a_delete_only_if_its_lease_was_held() {
         let (server, node, _overdue) = behind().await;
         let acquire = send(&node, &set(3, 3_100)).await;
         let _delete = send_at_stage(&node, delete(3, 3_100), stage).await;
-        assert!(matches!(acquire.await.unwrap(), Err(Fault::NotExecuted(_))));
+        assert_matches!(acquire.await.unwrap(), Err(Fault::NotExecuted(_)));
         assert_eq!(server.calls(0).len(), 3 + deletes);
 
         let _of_written = send_at_stage(&node, delete(2, 3_100), stage).await;

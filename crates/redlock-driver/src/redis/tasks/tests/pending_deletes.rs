@@ -1,5 +1,7 @@
 //! A delete is sent again until it has a final reply or its key must have expired.
 
+use std::assert_matches;
+
 use super::*;
 
 /// The tokens of the deletes that arrived on a connection.
@@ -76,7 +78,7 @@ async fn delete_is_sent_again_to_a_server_that_could_not_write() {
         let sent = send(&node, &delete(1, 1_000)).await;
         let calls = server.calls(0).len();
         server.reply(0, calls - 1, Ok(error_reply(transient)));
-        assert!(matches!(sent.await.unwrap(), Ok(Reply::Error(_))));
+        assert_matches!(sent.await.unwrap(), Ok(Reply::Error(_)));
         settle().await;
         assert!(!is_settled(&node), "{transient}");
         after(1_500).await;

@@ -1,5 +1,7 @@
 //! Servers that reply like replicas.
 
+use std::assert_matches;
+
 use super::*;
 
 /// Sends an acquire on this connection, and replies to it.
@@ -33,7 +35,7 @@ async fn replica_is_replaced_by_the_server_at_the_same_address() {
             .await
             .await
             .unwrap();
-        assert!(matches!(down, Ok(Reply::Error(_))), "{down:?}");
+        assert_matches!(down, Ok(Reply::Error(_)));
         assert_eq!(server.dialled(), 2);
 
         // The old connection is used until the new one is open.
@@ -75,7 +77,7 @@ async fn lasting_replica_is_dialled_with_growing_pauses() {
         let connection = server.dialled() - 1;
         let calls = server.calls(connection).len();
         server.reply(connection, calls - 1, Ok(error_reply(READONLY)));
-        assert!(matches!(sent.await.unwrap(), Ok(Reply::Error(_))));
+        assert_matches!(sent.await.unwrap(), Ok(Reply::Error(_)));
         after(100).await;
     }
     let dialled = server.dialled();

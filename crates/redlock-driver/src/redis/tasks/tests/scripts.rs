@@ -1,5 +1,7 @@
 //! Scripts that the server has lost are sent again in full.
 
+use std::assert_matches;
+
 use super::syntaxes::{OLD, done};
 use super::*;
 use crate::redis::testing::on_two_keys;
@@ -33,7 +35,7 @@ async fn missing_script_is_sent_in_full() {
     settle().await;
     server.reply(0, 6, Ok(error_reply("NOSCRIPT again")));
     settle().await;
-    assert!(matches!(again.await.unwrap(), Ok(Reply::Error(error)) if error.code() == "NOSCRIPT"));
+    assert_matches!(again.await.unwrap(), Ok(Reply::Error(error)) if error.code() == "NOSCRIPT");
     assert_eq!(server.calls(0).len(), 7);
 }
 

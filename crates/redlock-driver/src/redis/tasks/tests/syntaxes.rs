@@ -1,6 +1,8 @@
 //! Servers that accept scripts, servers that accept compare commands instead, and servers whose
 //! permissions change.
 
+use std::assert_matches;
+
 use super::*;
 use crate::redis::testing::token;
 use crate::request::Request;
@@ -463,10 +465,7 @@ async fn extension_succeeds_only_with_the_reply_of_its_own_syntax() {
         assert_eq!(served(no).await, redlock_core::Vote::No);
         for value in odd {
             let vote = served(value.clone()).await;
-            assert!(
-                matches!(vote, redlock_core::Vote::Fault(_)),
-                "{value:?}: {vote:?}"
-            );
+            assert_matches!(vote, redlock_core::Vote::Fault(_), "{value:?}: {vote:?}");
         }
     }
 }
@@ -500,18 +499,18 @@ async fn connection_closed_at_a_syntax_leads_to_the_next_syntax() {
     let busy = send(&rig.1, &set(99, 1_000_000)).await;
     rig.0
         .reply(0, 0, Ok(error_reply("BUSY Redis is busy running a script")));
-    assert!(matches!(busy.await.unwrap(), Ok(Reply::Error(_))));
+    assert_matches!(busy.await.unwrap(), Ok(Reply::Error(_)));
     let extended = send(&rig.1, &extend(1, 1_000_000)).await;
     assert_eq!(rig.0.calls(0)[1..], ["EVAL 01"]);
     rig.0.hang_up(0);
     settle().await;
     // It is not repeated: the first copy could still arrive, and shorten a later extension.
-    assert!(matches!(extended.await.unwrap(), Err(Fault::Unknown(_))));
+    assert_matches!(extended.await.unwrap(), Err(Fault::Unknown(_)));
     let extended = send(&rig.1, &extend(1, 1_000_000)).await;
     assert_eq!(rig.0.calls(1), ["EVALSHA 01"]);
     rig.0.hang_up(1);
     settle().await;
-    assert!(matches!(extended.await.unwrap(), Err(Fault::Unknown(_))));
+    assert_matches!(extended.await.unwrap(), Err(Fault::Unknown(_)));
     after(100).await;
     assert_eq!(
         done(&rig, 2, takes, &extend(1, 1_000_000)).await,

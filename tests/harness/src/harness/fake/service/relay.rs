@@ -179,6 +179,8 @@ fn reconnect(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use redis::Client;
 
     use super::*;
@@ -210,7 +212,7 @@ mod tests {
         let [time, echo, info] = &replies[..] else {
             panic!("{replies:?}")
         };
-        assert!(matches!(time, Ok(redis::Value::Array(_))), "{time:?}");
+        assert_matches!(time, Ok(redis::Value::Array(_)));
         assert!(
             echo.as_ref()
                 .unwrap_err()

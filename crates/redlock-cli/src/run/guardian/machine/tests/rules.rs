@@ -1,5 +1,6 @@
 //! Tests each rule of the machine on a small table. Times are in milliseconds.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -390,10 +391,7 @@ fn survivor_of_sigkill_is_given_up_only_without_the_lease() {
         rig.order(Order::Lost).after(GRACE);
         assert!(!rig.after(limit - 1).is_finished());
         assert!(rig.after(1).is_finished());
-        assert!(matches!(
-            rig.notices().last(),
-            Some(Notice::NotStopped(Some(_)))
-        ));
+        assert_matches!(rig.notices().last(), Some(Notice::NotStopped(Some(_))));
         assert_eq!(
             rig.machine.last_notice(),
             Some(Notice::LeftRunning(DAEMON.into()))
