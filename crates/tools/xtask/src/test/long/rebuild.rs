@@ -15,7 +15,7 @@ struct Program {
     limit: usize,
 }
 
-/// Each limit is about a third above the count with Rust 1.95. The Redis client alone has more functions than any limit.
+/// Each limit is about a third above the count with Rust 1.100. The Redis client alone has more functions than any limit.
 fn programs() -> Result<[Program; 5], String> {
     let program = |name, source: &str, limit| Program {
         name,
