@@ -49,8 +49,7 @@ fn ssl_cert_file_names_the_authority() {
 #[test]
 #[ignore = "run by the other test, in a process of its own"]
 fn not_a_test_program_without_certificate_settings() {
-    #[allow(deprecated, reason = "local servers need no post-quantum key exchange")]
-    rustls::crypto::ring::default_provider()
+    rustls::crypto::aws_lc_rs::default_provider()
         .install_default()
         .unwrap();
     tokio::runtime::Runtime::new().unwrap().block_on(async {

@@ -39,8 +39,7 @@ fn tls_without_a_crypto_provider_is_refused() {
     every_node_with_tls_is_refused::<redlock_smol::Smol>();
     every_node_with_tls_is_refused::<redlock_async_std::AsyncStd>();
 
-    #[allow(deprecated, reason = "local servers need no post-quantum key exchange")]
-    rustls::crypto::ring::default_provider()
+    rustls::crypto::aws_lc_rs::default_provider()
         .install_default()
         .unwrap();
     assert!(

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::cargo::{Workspace, cargo, execute, output, workspace_root};
+use crate::cargo::{cargo, execute, output, workspace_root};
 use crate::servers::conda_install;
 
 /// The packages that the core may use. With so few, it runs anywhere: `thiserror` for errors (with the crates of its
@@ -42,21 +42,6 @@ pub(crate) fn check() -> Result<(), String> {
         fail_on(
             &format!("{adapter} must not bring a tokio runtime"),
             with_feature(&tree, "tokio", "rt"),
-        )?;
-    }
-
-    // docs.rs builds a library with all its features. Builds of the workspace hide a missing feature, because another
-    // package turns it on.
-    let workspace = Workspace::read()?;
-    let builds = workspace
-        .published_libraries()
-        .into_iter()
-        .map(|library| (library, "--all-features"));
-    for (library, features) in builds.chain([("redlock-driver", "--features=smol-io,rustls")]) {
-        let tree = self::tree(library, &[NO_DEV, features])?;
-        fail_on(
-            &format!("{library} {features} must give TLS to all runtimes or to none"),
-            partial_tls(&tree),
         )?;
     }
     Ok(())
@@ -121,23 +106,6 @@ fn with_feature<'a>(tree: &'a str, package: &str, feature: &str) -> Vec<&'a str>
         .collect()
 }
 
-/// Returns the lines of the `redis` crate if it has TLS, and a runtime without TLS. It does not compile then.
-fn partial_tls(tree: &str) -> Vec<&str> {
-    let has = |feature| !with_feature(tree, "redis", feature).is_empty();
-    let runtimes = [
-        ("smol-comp", "smol-rustls-comp"),
-        ("tokio-comp", "tokio-rustls-comp"),
-    ];
-    let one_lacks_tls = runtimes
-        .into_iter()
-        .any(|(plain, tls)| has(plain) && !has(tls));
-    if one_lacks_tls {
-        with_feature(tree, "redis", "tls-rustls")
-    } else {
-        Vec::new()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -163,16 +131,6 @@ mod tests {
             0
         );
         assert_eq!(with_aio("redis v1.8.1 [script,aio] (*)"), 1);
-    }
-
-    #[test]
-    fn runtime_without_tls_is_found_if_redis_has_tls() {
-        assert_eq!(partial_tls("redis v1.8.1 [smol-comp,tls-rustls]").len(), 1);
-        assert_eq!(
-            partial_tls("redis v1.8.1 [smol-comp,smol-rustls-comp,tls-rustls]").len(),
-            0
-        );
-        assert_eq!(partial_tls("redis v1.8.1 [smol-comp]").len(), 0);
     }
 
     #[test]

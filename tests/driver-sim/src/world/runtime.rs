@@ -284,6 +284,5 @@ impl Connection for OwnConnection {
 /// of the build turns on TLS, the driver refuses an address with TLS without one.
 fn install_crypto_provider() {
     // Later calls fail, which does not matter.
-    #[allow(deprecated, reason = "no key is exchanged")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
 }

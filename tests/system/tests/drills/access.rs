@@ -60,8 +60,7 @@ impl Access {
 
     pub(crate) fn tls() -> Self {
         // Later calls fail, which does not matter.
-        #[allow(deprecated, reason = "local servers need no post-quantum key exchange")]
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let authorities = Authorities::default();
         let client = Arc::new(Mutex::new(authorities.old.identity("locker")));
         Self {

@@ -30,8 +30,7 @@ fn config() -> Config {
 
 fn provider() {
     // Later calls fail, which does not matter.
-    #[allow(deprecated, reason = "local servers need no post-quantum key exchange")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
 }
 
 fn client(url: &str, authority: &Authority, identity: Option<&Identity>) -> Client {

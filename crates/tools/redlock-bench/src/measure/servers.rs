@@ -14,8 +14,7 @@ pub(crate) fn servers(count: usize) -> Result<Vec<Server>, Failure> {
 /// Starts a server with TLS, and returns it with the certificates that a client needs.
 pub(crate) fn tls_server() -> (TlsServer, TlsCertificates) {
     // It fails if there is one already.
-    #[allow(deprecated, reason = "local servers need no post-quantum key exchange")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
 
     let authority = Authority::new();
     let server = TlsServer::start(&authority, &authority.identity("127.0.0.1"), false);

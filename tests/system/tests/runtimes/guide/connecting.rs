@@ -10,7 +10,6 @@ use crate::readmes::set_urls;
 
 include_examples!("reference/connecting": 3 4);
 
-#[allow(deprecated, reason = "the page explains the warning for `ring`")]
 mod tls {
     include_examples!("reference/connecting": 0);
 

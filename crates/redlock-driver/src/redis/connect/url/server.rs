@@ -138,7 +138,7 @@ pub(crate) fn usable(client: &Client) -> Result<(), ConfigError> {
     #[cfg(feature = "rustls")]
     if is_tls(client) && rustls::crypto::CryptoProvider::get_default().is_none() {
         let reason = "TLS needs a crypto provider: before this, call \
-                      rustls::crypto::ring::default_provider().install_default(), or that of aws_lc_rs";
+                      rustls::crypto::aws_lc_rs::default_provider().install_default()";
         return Err(ConfigError::InvalidNode {
             node: (*node_name(client)).into(),
             reason: reason.into(),

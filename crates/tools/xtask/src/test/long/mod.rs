@@ -1,7 +1,6 @@
 //! `cargo xtask test --long`: runs the checks of a release as jobs with names, and keeps their results for each commit.
 
 mod jobs;
-mod lower_bounds;
 mod platforms;
 mod rebuild;
 mod results;

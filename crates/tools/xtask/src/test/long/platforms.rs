@@ -27,7 +27,7 @@ fn clippy(target: &str, packages: &[&str]) -> Result<(), String> {
     let mut command = cargo(&["clippy", "--locked", "--keep-going", "--target", target]);
     command.args(packages).args(["--", "-D", "warnings"]);
 
-    // There is no C compiler for the target. Clippy needs none of the code that `ring`, SQLite and
+    // There is no C compiler for the target. Clippy needs none of the code that AWS-LC, SQLite and
     // libFuzzer would build with it.
     command.envs(["CC", "CXX", "AR"].map(|tool| (format!("{tool}_{target}"), "true")));
     execute(&mut command)
