@@ -100,6 +100,8 @@ problems! {
     UnknownCommand ["unknown command"],
     /// The server has just started. A call waits for the end of the restart guard, and begins again.
     Starting => "the server has just started",
+    /// The queries of a dial have used up the time of a call, which begins again.
+    SlowDial => "still connecting",
     /// The restart guard does not know when the server was started.
     UnknownAge,
     /// The cluster announces no host for a member.
@@ -141,7 +143,7 @@ impl Problem {
     #[must_use]
     pub fn cause(self) -> Cause {
         let kind = match self {
-            Self::StillConnecting => CauseKind::Timeout,
+            Self::StillConnecting | Self::SlowDial => CauseKind::Timeout,
             Self::Starting => CauseKind::Quarantined,
             _ => CauseKind::Unreachable,
         };
@@ -154,6 +156,12 @@ impl Problem {
             Cause::described(kind, text)
         };
         cause.with_problem(self)
+    }
+
+    /// Whether a call that fails for this begins again, once its node takes acquires.
+    #[must_use]
+    pub const fn begins_call_again(self) -> bool {
+        matches!(self, Self::Starting | Self::SlowDial)
     }
 
     /// Whether the user lacks an ACL permission.

@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use thiserror::Error;
 
-use crate::cause::{Cause, CauseKind, Party, Problem};
+use crate::cause::{Cause, CauseKind, Party};
 use crate::command::Fault;
 use crate::id::NodeId;
 use crate::text::{printable, server_at, with_address};
@@ -154,7 +154,7 @@ impl QuorumError {
         let mut usable = 0;
         for report in &self.nodes {
             match &report.outcome {
-                Outcome::Fault(fault) if fault.cause().problem() == Problem::Starting => {
+                Outcome::Fault(fault) if fault.cause().problem().begins_call_again() => {
                     starting += 1;
                 }
                 Outcome::No => refusing += 1,

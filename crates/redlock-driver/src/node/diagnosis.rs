@@ -137,7 +137,10 @@ impl Node {
 
         let is_connecting = matches!(
             cause.problem(),
-            Problem::StillConnecting | Problem::NoConnection | Problem::Starting
+            Problem::StillConnecting
+                | Problem::NoConnection
+                | Problem::Starting
+                | Problem::SlowDial
         );
         let is_silent = cause.kind() == CauseKind::Timeout || cause.problem() == Problem::NoReply;
         let is_timeout = is_silent || is_connecting;

@@ -10,7 +10,7 @@ use redlock_core::{Cause, CauseKind};
 
 use super::Node;
 use super::backend::Primaries;
-use crate::redis::cluster::hash_slot;
+use crate::redis::slot_rules::hash_slot;
 use crate::redis::socket::AnyConnection;
 use crate::redis::{Endpoint, Members, Sentinels, Split, SplitSearch};
 

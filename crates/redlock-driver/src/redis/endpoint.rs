@@ -12,7 +12,7 @@ use super::connect::server::Server;
 use super::connect::url::is_tls;
 use super::connect::{LastQueryDial, Purpose};
 use super::sentinel::Sentinels;
-use crate::redis::cluster::hash_slot;
+use crate::redis::slot_rules::hash_slot;
 use crate::redis::socket::Connect;
 
 /// The server to which a node opens its connections.

@@ -2,13 +2,14 @@
 //!
 //! | module | what it is for | I/O |
 //! | --- | --- | --- |
-//! | [`cluster`] | finds the primaries of a cluster, and routes each request to one of them | except `slot_rules` |
+//! | [`cluster`] | finds the primaries of a cluster, and routes each request to one of them | yes |
 //! | [`sentinel`] | finds the primary that sentinels name | except `rules` |
 //! | [`endpoint`] | connects to a server, through either of these or directly | yes |
 //! | [`split`] | finds out whether one address leads to several primaries | yes |
 //! | [`tasks`] | carries out what `rules` decides | yes |
 //! | [`tracking`] | receives the changes of keys | yes |
 //! | [`rules`] | decides which connection is used, and what becomes of each request | no |
+//! | [`slot_rules`] | decides which primary of a cluster has a key | no |
 //! | [`connect`] | gets one connection: URL, DNS, TLS, credentials | yes |
 //! | [`socket`] | writes and reads on one connection | yes |
 //! | [`codec`] | turns requests into bytes, and replies into their meaning | no |
@@ -19,6 +20,7 @@ pub(crate) mod connect;
 mod endpoint;
 mod rules;
 mod sentinel;
+pub(crate) mod slot_rules;
 pub(crate) mod socket;
 mod split;
 mod tasks;

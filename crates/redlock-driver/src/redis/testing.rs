@@ -9,8 +9,7 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use redis::{PushInfo, PushKind, RedisResult, Value};
 use redlock_core::{
-    Command, CommandId, Config, ConfigBuilder, DelayedRelease, Instant, Intent, NodeId, Token, Ttl,
-    script,
+    Command, CommandId, DelayedRelease, Instant, Intent, NodeId, Token, Ttl, script,
 };
 
 use super::codec::PackedPipeline;
@@ -160,6 +159,8 @@ struct FakeState {
     closed: usize,
     /// Whether the test replies to the commands that test an idle connection.
     tests_idle: bool,
+    /// The test replies to each `INFO` with at least this many words.
+    tests_info_from: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -188,6 +189,16 @@ impl FakeServer {
     /// at once.
     pub(super) fn test_idle(&self) {
         lock(&self.server).tests_idle = true;
+    }
+
+    /// Lets the test reply to `INFO`. By default it gets [`STOCK_INFO`] at once.
+    pub(super) fn test_info(&self) {
+        lock(&self.server).tests_info_from = Some(1);
+    }
+
+    /// Lets the test reply only to an `INFO` that names a section.
+    pub(super) fn test_info_sections(&self) {
+        lock(&self.server).tests_info_from = Some(2);
     }
 
     /// Accepts the next dials, whatever was planned for them.
@@ -221,7 +232,7 @@ impl FakeServer {
         calls.iter().map(|call| summary(&call.words)).collect()
     }
 
-    /// The number of commands in each batch.
+    /// The number of commands in each batch, without the queries about the server.
     pub(super) fn batches(&self) -> Vec<usize> {
         lock(&self.server).batches.clone()
     }
@@ -410,6 +421,12 @@ impl FakeConnection {
             let _ = sender.send(Ok(Value::Int(0)));
             return receiver;
         }
+        let is_for_test =
+            words[0] == "INFO" && server.tests_info_from.is_some_and(|it| words.len() >= it);
+        if !is_for_test && let Some(reply) = stock_reply(&words) {
+            let _ = sender.send(Ok(reply));
+            return receiver;
+        }
         let sender = (!self.broken).then_some(sender);
         server.connections[self.number].push(FakeCall {
             words,
@@ -439,9 +456,14 @@ impl Connection for FakeConnection {
     ) -> impl Future<Output = RedisResult<Vec<Value>>> + Send + 'static {
         let this = self.clone();
         async move {
-            lock(&this.socket.0.server).batches.push(commands.len());
-            let receivers: Vec<_> = commands
-                .to_pipeline()
+            let pipeline = commands.to_pipeline();
+            let is_request = |command: &&redis::Cmd| stock_reply(&words(command)).is_none();
+            let requests = pipeline.cmd_iter().filter(is_request).count();
+            if requests > 0 {
+                lock(&this.socket.0.server).batches.push(requests);
+            }
+
+            let receivers: Vec<_> = pipeline
                 .cmd_iter()
                 .map(|command| this.send(command))
                 .collect();
@@ -459,11 +481,17 @@ impl Connection for FakeConnection {
     }
 }
 
-/// Returns the default settings without those for which a dial asks the server about itself. A
-/// [`FakeServer`] does not reply to that.
-pub(crate) fn unguarded() -> ConfigBuilder {
-    Config::builder()
-        .restart_guard(Duration::ZERO)
-        .replicas(0)
-        .allow_eviction(true)
+/// What a primary without replicas or a memory limit tells, an hour after its start.
+pub(super) const STOCK_INFO: &str = "redis_version:7.0.15\r\nrun_id:stock\r\nuptime_in_seconds:3600\r\n\
+    used_memory:900000\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction\r\nevicted_keys:0\r\n\
+    role:master\r\nconnected_slaves:0\r\nmaster_replid:stock\r\nmaster_repl_offset:0\r\n";
+
+/// Returns the reply of such a server, if this command is a query about it.
+pub(super) fn stock_reply(words: &[String]) -> Option<Value> {
+    let is_mark = || words[1] == redis::Script::new(script::MARK).get_hash();
+    match &words[0][..] {
+        "INFO" => Some(Value::BulkString(STOCK_INFO.into())),
+        "EVALSHA" if is_mark() => Some(Value::Okay),
+        _ => None,
+    }
 }

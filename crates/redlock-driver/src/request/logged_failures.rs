@@ -17,8 +17,6 @@ pub(crate) enum CauseClass {
     NoReply,
     /// The node does not have the key that is to be renewed.
     KeyGone,
-    /// The server does not say how long it has been running.
-    NoUptime,
     /// The server replied with this error code.
     Error(Box<str>, Problem),
     Other(CauseKind, Problem),

@@ -8,7 +8,7 @@ use redlock_core::{Config, ConfigError};
 ///
 /// Managers share the connections to an address only if they have the settings of the default
 /// `Config`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NodeSettings {
     /// Whether a server that has just started gets the short guard, in which keys are restored.
     pub(crate) restores_leases: bool,
@@ -23,6 +23,15 @@ pub(crate) struct NodeSettings {
 }
 
 impl NodeSettings {
+    /// The settings for a connection of the user, which may lead to several servers.
+    pub(crate) const UNPROTECTED: Self = Self {
+        restores_leases: false,
+        restart_guard: None,
+        replicas: 0,
+        follows_replicas: false,
+        refuses_eviction: false,
+    };
+
     /// Refuses the settings of a lock or a queue if they differ from those of its manager, whose
     /// nodes would ignore them.
     pub(crate) fn require_same(own: &Config, manager: &Config) -> Result<(), ConfigError> {
@@ -51,10 +60,11 @@ impl NodeSettings {
         }
         Ok(())
     }
+}
 
-    /// Returns whether the node needs the server's `INFO` among its requests.
-    pub(crate) const fn needs_info(self) -> bool {
-        self.follows_replicas || self.refuses_eviction
+impl Default for NodeSettings {
+    fn default() -> Self {
+        Self::from(&Config::default())
     }
 }
 

@@ -16,7 +16,6 @@ mod stale;
 use alloc::boxed::Box;
 
 use self::attempt_report::{AttemptFailure, AttemptReport};
-use crate::cause::Problem;
 use crate::command::Vote;
 use crate::error::{AlreadyHeld, LossReason, NotAcquired, NotAcquiredReason, Obstacle, Operation};
 use crate::id::{CommandId, NodeId};
@@ -263,7 +262,7 @@ impl LeaseMachine {
     /// Returns whether the failed attempt needs nodes that have just started.
     fn awaits_restart_guard(&self) -> bool {
         let is_starting = |node: &NodeState| match &node.vote {
-            VoteState::Fault(fault) => fault.cause().problem() == Problem::Starting,
+            VoteState::Fault(fault) => fault.cause().problem().begins_call_again(),
             _ => false,
         };
         self.nodes.iter().any(is_starting) && self.attempt_report().quorum.awaits_restart_guard()

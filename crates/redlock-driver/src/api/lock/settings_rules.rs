@@ -7,7 +7,7 @@ use redlock_core::{ConfigError, Error, FencingUnsupported, LeaseSpec};
 use super::Lock;
 use super::acquire::Acquirer;
 use crate::node::store_of;
-use crate::redis::cluster::hash_slot;
+use crate::redis::slot_rules::hash_slot;
 use crate::request::NodeSettings;
 use crate::runtime::Runtime;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use redlock_core::{Cause, Party};
 
-use crate::redis::codec::{InfoFields, RUN_ID, UPTIME};
+use crate::redis::codec::{InfoFields, RUN_ID, Replication, ServerState, UPTIME};
 
 /// What is known of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -193,26 +193,34 @@ pub(super) enum Eviction {
 
 impl ServerFacts {
     /// Parses the reply to `INFO`. Missing fields keep their defaults.
-    pub(super) fn from_info(info: &str) -> Self {
-        let info = InfoFields(info);
+    pub(super) fn from_info(text: &str) -> Self {
+        let mut state = ServerState::default();
+        state.add_fields(text);
+        let run = state.run.as_ref();
+        let replication = state.replication.as_ref();
+        let memory = state.memory.unwrap_or_default();
+
+        let info = InfoFields(text);
         let field = |name: &str| info.get(name);
-        let role = field("role");
 
         Self {
-            run_id: field(RUN_ID).unwrap_or_default().to_owned(),
+            run_id: run
+                .and_then(|run| run.id.as_deref())
+                .unwrap_or_default()
+                .to_owned(),
             version: version(info),
             // An unknown role counts as a replica, because a lease needs a primary.
-            role: match role {
-                Some("master" | "primary") | None => Role::Primary,
-                Some(_) => Role::Replica,
+            role: match replication {
+                Some(replication) if !replication.is_primary => Role::Replica,
+                _ => Role::Primary,
             },
             replicas: info.number("connected_slaves"),
-            replicas_behind: replicas_behind(info),
-            active_replication: role == Some("active-replica"),
-            uptime: Duration::from_secs(info.number(UPTIME)),
+            replicas_behind: replication.map(replicas_behind).unwrap_or_default(),
+            active_replication: field("role") == Some("active-replica"),
+            uptime: run.and_then(|run| run.uptime).unwrap_or_default(),
             appendonly: field(AOF_ENABLED) == Some("1"),
-            maxmemory: info.number("maxmemory"),
-            maxmemory_policy: field("maxmemory_policy").unwrap_or_default().to_owned(),
+            maxmemory: memory.limit,
+            maxmemory_policy: memory.policy.into(),
             shard: field("cluster_enabled") == Some("1"),
             is_sentinel: field("sentinel_masters").is_some(),
             missing: FIELDS
@@ -297,35 +305,27 @@ fn version(info: InfoFields<'_>) -> String {
     }
 }
 
-/// Returns the addresses of the replicas that are not in sync, from lines such as
-/// `slave0:ip=10.0.0.7,port=6379,state=online,offset=4711,lag=0`.
+/// Returns the addresses of the replicas that are not in sync.
 ///
 /// A replica reports its offset once a second, and `lag` counts the seconds since then. After a
 /// full copy it is `online`, but gets writes only from its next report on. That shows here only if
 /// it has not reported before.
-fn replicas_behind(info: InfoFields<'_>) -> Vec<String> {
-    let behind = |line: &str| {
-        let field = |name| {
-            line.split(',')
-                .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
-        };
+fn replicas_behind(replication: &Replication) -> Vec<String> {
+    let has_written = replication.offset > 0 && replication.offset != Replication::NO_OFFSET;
+    let mut behind: Vec<_> = replication
+        .syncing
+        .iter()
+        .map(ToString::to_string)
+        .collect();
 
-        let has_no_offset = field("offset") == Some("0") && info.number("master_repl_offset") > 0;
-        let lags = field("lag")
-            .and_then(|lag| lag.parse::<u64>().ok())
-            .is_some_and(|lag| lag > 2);
-        let is_online = field("state")? == "online";
-        if is_online && !has_no_offset && !lags {
-            return None;
+    for replica in &replication.online {
+        let has_no_offset = replica.offset == 0 && has_written;
+        if has_no_offset || replica.silence > Duration::from_secs(2) {
+            behind.push(replica.address.to_string());
         }
-
-        Some(format!("{}:{}", field("ip")?, field("port")?))
-    };
-
-    (0..)
-        .map_while(|number: u32| info.get(&format!("slave{number}")))
-        .filter_map(behind)
-        .collect()
+    }
+    behind.sort();
+    behind
 }
 
 /// Forks that report an old Redis version and their own.
@@ -362,7 +362,7 @@ mod tests {
         let lines = (0..)
             .zip(states)
             .map(|(at, state)| format!("slave{at}:ip=a,port={at},state={state}\r\n"));
-        let info = lines.collect::<String>() + "master_repl_offset:9\r\n";
+        let info = lines.collect::<String>() + "role:master\r\nmaster_repl_offset:9\r\n";
         assert_eq!(
             ServerFacts::from_info(&info).replicas_behind,
             ["a:1", "a:2", "a:3"]

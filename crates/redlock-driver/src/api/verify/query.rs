@@ -8,7 +8,7 @@ use redis::{Cmd, FromRedisValue, Value, cmd, from_redis_value};
 use redlock_core::{Cause, CauseKind, Problem, Reply};
 
 use super::facts::ServerFacts;
-use crate::redis::codec;
+use crate::redis::codec::{self, Support};
 use crate::redis::socket::Connection;
 use crate::runtime::Clock;
 
@@ -53,8 +53,11 @@ pub(crate) async fn query(
 /// Returns the error of a `WAIT` for no replica, which does not block.
 async fn wait_refusal(connection: &impl Connection) -> Option<Cause> {
     let wait = cmd("WAIT").arg(0).arg(1).to_owned();
-    let cause = call_server(connection, wait).await.err()?;
-    codec::is_refusal(&cause).then_some(cause)
+    let reply = match connection.call(wait).await {
+        Ok(value) => codec::reply(value),
+        Err(error) => codec::error_reply(&error).ok()?,
+    };
+    Support::of_wait(&reply).refusal().cloned()
 }
 
 /// Returns whether the server says that the user `default` may not set `key`. `ACL GETUSER` would

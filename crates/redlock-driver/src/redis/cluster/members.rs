@@ -13,7 +13,6 @@ use redis::{Value, cmd};
 use redlock_core::{Cause, CauseKind, Instant, Party, Problem};
 use tracing::warn;
 
-use super::slot_rules::{SlotMap, UNKNOWN, host_and_port};
 use crate::log_target;
 use crate::redis::connect::Purpose;
 use crate::redis::connect::dial::{
@@ -21,6 +20,7 @@ use crate::redis::connect::dial::{
 };
 use crate::redis::connect::server::Server;
 use crate::redis::connect::url::node_name;
+use crate::redis::slot_rules::{SlotMap, UNKNOWN, host_and_port};
 use crate::redis::socket::{Connect, Connection as _};
 use crate::runtime::{Runtime, lock, random_seed, timeout};
 

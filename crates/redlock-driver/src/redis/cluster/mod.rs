@@ -15,9 +15,7 @@ mod monitor_task;
 mod queries;
 mod router;
 mod shards;
-mod slot_rules;
 
 pub(crate) use self::health::ClusterHealth;
 pub(crate) use self::members::Members;
 pub(crate) use self::router::ClusterConnection;
-pub(crate) use self::slot_rules::{Redirect, has_replica_for, hash_slot};

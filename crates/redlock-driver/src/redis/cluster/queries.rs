@@ -7,10 +7,10 @@ use std::sync::Arc;
 use redis::{Cmd, RedisResult, Value, cmd};
 use redlock_core::Cause;
 
-use super::Redirect;
 use super::router::ClusterConnection;
 use super::shards::ShardAddress;
 use crate::redis::rules::MAX_REDIRECTS;
+use crate::redis::slot_rules::Redirect;
 use crate::redis::socket::{AnyConnection, Connect, Connection};
 
 impl<R: Connect> ClusterConnection<R> {

@@ -12,10 +12,10 @@ use redlock_core::Instant;
 use super::Members;
 use super::health::ClusterHealth;
 use super::shards::{ShardAddress, Shards};
-use super::slot_rules::{Redirect, hash_slot};
 use crate::redis::endpoint::Endpoint;
 use crate::redis::rules::pipeline::Entry;
 use crate::redis::rules::{RerouteScope, Rerouted};
+use crate::redis::slot_rules::{Redirect, hash_slot};
 use crate::redis::socket::Connect;
 use crate::redis::tasks::{ManagedConnection, ManagedOptions, Router};
 use crate::request::{

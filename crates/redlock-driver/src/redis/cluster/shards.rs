@@ -7,7 +7,7 @@ use std::time::Duration;
 use redlock_core::Instant;
 
 use super::members::Members;
-use super::slot_rules::SlotMap;
+use crate::redis::slot_rules::SlotMap;
 use crate::redis::socket::Connect;
 use crate::redis::tasks::ManagedConnection;
 

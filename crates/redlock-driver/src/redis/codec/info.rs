@@ -1,7 +1,6 @@
-//! Reads what a server says about itself: the replies to `INFO` and `ROLE`.
+//! Reads single fields of `INFO`, and the `ROLE` of a sentinel.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Problem, Reply, printable};
 
@@ -36,22 +35,6 @@ impl<'a> InfoFields<'a> {
     }
 }
 
-/// The id of the server's run and the least time for which it has been running; or the field that
-/// the server does not send.
-///
-/// Redis takes the difference between two readings of a clock of whole seconds. So a server that
-/// was started 0.1 s ago may say 1, and one second is subtracted.
-pub(crate) fn uptime(info: &str) -> Result<(&str, Duration), &'static str> {
-    let info = InfoFields(info);
-    let run_id = info.get(RUN_ID).filter(|id| !id.is_empty()).ok_or(RUN_ID)?;
-    if info.get(UPTIME).is_none_or(str::is_empty) {
-        return Err(UPTIME);
-    }
-
-    let seconds = info.number(UPTIME).saturating_sub(1);
-    Ok((run_id, Duration::from_secs(seconds)))
-}
-
 pub(crate) const RUN_ID: &str = "run_id";
 pub(crate) const UPTIME: &str = "uptime_in_seconds";
 
@@ -75,28 +58,4 @@ pub(crate) fn sentinel_cause(role: &Reply) -> Cause {
     };
     let text = format!("this is a sentinel: write redis+sentinel://HOST:PORT/{name}");
     Cause::described(CauseKind::Rejected, text).with_problem(Problem::WrongUrl)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_second_is_subtracted_from_the_uptime() {
-        for (said, least) in [("0", 0), ("1", 0), ("61", 60), ("-3", 0), ("soon", 0)] {
-            let info = format!("run_id:abc\r\nuptime_in_seconds:{said}\r\n");
-            assert_eq!(
-                uptime(&info),
-                Ok(("abc", Duration::from_secs(least))),
-                "{said}"
-            );
-        }
-    }
-
-    #[test]
-    fn missing_field_is_named() {
-        assert_eq!(uptime("uptime_in_seconds:61\r\n"), Err("run_id"));
-        assert_eq!(uptime("run_id:\r\nuptime_in_seconds:61\r\n"), Err("run_id"));
-        assert_eq!(uptime("run_id:abc\r\n"), Err("uptime_in_seconds"));
-    }
 }

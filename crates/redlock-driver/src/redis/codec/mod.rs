@@ -2,7 +2,9 @@
 
 mod encode;
 mod error;
+mod greeting;
 mod info;
+mod mark;
 mod negotiation;
 mod packed;
 mod rejection;
@@ -11,15 +13,17 @@ mod server_state;
 mod syntax;
 
 pub(super) use self::encode::begin_script;
-pub(crate) use self::error::is_refusal;
 pub use self::error::query_cause;
 #[cfg(feature = "aio")]
 pub(super) use self::error::{MAX_CLIENTS, refused_login, unexpected_message};
-pub(super) use self::error::{breaks_connection, connect_cause, error_reply, io_error};
-pub(crate) use self::info::{InfoFields, RUN_ID, UPTIME, address_name, sentinel_cause, uptime};
+pub(super) use self::error::{breaks_connection, connect_cause, io_error};
+pub(crate) use self::error::{error_reply, is_refusal};
+pub(crate) use self::greeting::{Greeting, RunReply};
+pub(crate) use self::info::{InfoFields, RUN_ID, UPTIME, address_name, sentinel_cause};
+pub(crate) use self::mark::Mark;
 pub(super) use self::negotiation::{NOT_EXECUTED, Next, SyntaxNegotiation};
 pub use self::packed::PackedPipeline;
 pub(super) use self::rejection::is_transient;
 pub(crate) use self::reply::from_value as reply;
-pub(crate) use self::server_state::{Memory, OnlineReplica, Replication, ServerState};
+pub(crate) use self::server_state::{Memory, OnlineReplica, Replication, ServerState, Support};
 pub(super) use self::syntax::Capabilities;

@@ -1,15 +1,13 @@
-//! Finds out whether the server of a node replies in time and may vote, and reports that to users.
+//! Finds out whether the server of a node replies in time, and reports that to users.
 //!
 //! The phase of the node cannot tell that: a frozen server accepts connections, so its node is up
 //! again after each dial.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use redlock_core::{Cause, Instant, Quarantine, Reply};
+use redlock_core::{Cause, Instant, Reply};
 
 use super::outbox::{Outbox, Output};
-use crate::redis::connect::Uptime;
 use crate::request::{CauseClass, HealthEvent, HealthTracker, LoggedFailures};
 
 /// What a node knows of the health of its server. Each event of the tracker becomes an output.
@@ -20,17 +18,14 @@ pub(crate) struct HealthReporter {
     reply_due: Option<Instant>,
     /// The stalls of connections since the last reply that came in time.
     stalls: LoggedFailures,
-    /// What is known of the last restart of the server, if there is a restart guard.
-    quarantine: Option<Quarantine>,
 }
 
 impl HealthReporter {
-    pub(crate) fn new(tracker: Arc<HealthTracker>, restart_guard: Option<Duration>) -> Self {
+    pub(crate) fn new(tracker: Arc<HealthTracker>) -> Self {
         Self {
             tracker,
             reply_due: None,
             stalls: LoggedFailures::default(),
-            quarantine: restart_guard.map(Quarantine::new),
         }
     }
 
@@ -61,28 +56,6 @@ impl HealthReporter {
     /// Takes out the time at which a reply was due, if that has passed.
     pub(crate) fn take_overdue(&mut self, now: Instant) -> Option<Instant> {
         self.reply_due.take_if(|due| now >= *due)
-    }
-
-    /// Takes what the server says about its last restart.
-    pub(crate) fn on_uptime(&mut self, now: Instant, uptime: Uptime) {
-        let Some(quarantine) = &mut self.quarantine else {
-            return;
-        };
-
-        match uptime {
-            Uptime::Known {
-                run_id,
-                age,
-                asked_at,
-            } => quarantine.observe(asked_at, now, &run_id, age),
-            Uptime::Unknown(reason) => quarantine.observe_unknown(reason),
-        }
-        self.tracker.set_quarantine(now, quarantine);
-    }
-
-    /// Returns the state of the restart guard, if there is one.
-    pub(crate) const fn quarantine(&self) -> Option<&Quarantine> {
-        self.quarantine.as_ref()
     }
 
     #[inline]
@@ -131,11 +104,10 @@ mod tests {
 
     use super::*;
     use crate::redis::rules::testing::{at, outputs};
-    use crate::redis::testing::set;
 
     #[test]
     fn reply_is_overdue_once_at_the_earliest_timeout_of_the_unanswered_requests() {
-        let mut health = HealthReporter::new(Arc::default(), None);
+        let mut health = HealthReporter::new(Arc::default());
         health.expect_reply(at(5), 0);
         for (unanswered, timeout) in [20, 10, 30].into_iter().enumerate() {
             health.expect_reply(at(timeout), unanswered);
@@ -148,7 +120,7 @@ mod tests {
 
     #[test]
     fn same_cause_is_logged_again_only_for_a_failure() {
-        let health = HealthReporter::new(Arc::default(), None);
+        let health = HealthReporter::new(Arc::default());
         let cause = || Cause::new(CauseKind::Unreachable);
         let out = &mut Outbox::new();
         health.report_down(at(0), cause(), out);
@@ -157,20 +129,5 @@ mod tests {
 
         let events = [HealthEvent::Down(cause()), HealthEvent::StillDown(cause())];
         assert_eq!(outputs(out), events.map(Output::Health));
-    }
-
-    #[test]
-    fn restart_guard_counts_from_the_start_of_the_server() {
-        let mut health = HealthReporter::new(Arc::default(), Some(Duration::from_secs(3)));
-        let uptime = Uptime::Known {
-            run_id: "id".into(),
-            age: Duration::from_secs(1),
-            asked_at: at(0),
-        };
-        health.on_uptime(at(0), uptime);
-
-        let quarantine = health.quarantine().unwrap();
-        set(1, 1).check(quarantine, at(1_999)).unwrap_err();
-        set(1, 1).check(quarantine, at(2_000)).unwrap();
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use super::pipeline::{Deployment, Entry};
+use super::pipeline::{Entry, Topology};
 use super::requests::acceptance::RequestIds;
 use super::sentinel::SentinelState;
 use super::shard::ShardState;
@@ -40,11 +40,11 @@ impl<S> NodeKind<S> {
         matches!(self, Self::Sentinel(_) | Self::Shard(_))
     }
 
-    pub(super) const fn deployment(&self) -> Deployment {
+    pub(super) const fn topology(&self) -> Topology {
         match self {
-            Self::Unmanaged | Self::Standalone => Deployment::Standalone,
-            Self::Sentinel(_) => Deployment::Sentinel,
-            Self::Shard(_) => Deployment::Cluster,
+            Self::Unmanaged | Self::Standalone => Topology::Standalone,
+            Self::Sentinel(_) => Topology::Sentinel,
+            Self::Shard(_) => Topology::Cluster,
         }
     }
 

@@ -14,19 +14,15 @@
 //! | [`requests`] | which requests are accepted, wait, or are sent again |
 //! | [`pipeline`] | what is written on one connection, and which reply belongs to which request |
 //! | [`health`] | whether users see the node as down |
-//! | [`restart`] | what a server that has just started is sent, and which leases hear of its restart |
-//! | [`info`] | whether the server is asked about its replicas and its memory |
-//! | [`eviction`] | whether the server is evicting keys, and grants nothing |
+//! | [`server`] | what follows from the run and the memory of the server |
 //! | [`kind`] | which of the next two parts a node has |
 //! | [`sentinel`] | when sentinels and replicas are asked, and which replies wait for them |
 //! | [`shard`] | what a primary of a cluster does after a redirect or a failover |
 //!
-//! The rules that [`sentinel`] applies are in `redis/sentinel/rules/`.
+//! What follows from the reports of the sentinels is decided in `redis/sentinel/rules/`.
 
 mod connections;
-mod eviction;
 mod health;
-mod info;
 mod jitter;
 mod kind;
 mod machine;
@@ -34,18 +30,18 @@ mod outbox;
 mod phase;
 pub(super) mod pipeline;
 mod requests;
-mod restart;
 mod sentinel;
+mod server;
 mod shard;
 
 #[cfg(test)]
 pub(super) use self::connections::set::MAX_RETIRED;
 pub(super) use self::kind::NodeKind;
 pub(super) use self::machine::NodeMachine;
-pub(super) use self::outbox::{LeaveReason, Notice, Output};
+pub(super) use self::outbox::{GuardQuery, LeaveReason, Notice, Output};
 pub(super) use self::requests::acceptance::UNMANAGED_TIMEOUT;
 pub(super) use self::requests::redirects::{MAX_REDIRECTS, TICK_INTERVAL};
-pub(super) use self::restart::{GuardQuery, RunQueryPlan};
+pub(super) use self::server::dial_query::{DialQuery, NextQuery};
 pub(super) use self::shard::{PrimaryStatus, RerouteScope, Rerouted, ShardHealth};
 
 #[cfg(test)]

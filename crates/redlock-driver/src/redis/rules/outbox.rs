@@ -7,7 +7,7 @@ use std::sync::Arc;
 use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Instant, Problem};
 
 use super::pipeline::{Delivery, EndedTry, Entry};
-use super::restart::{GuardQuery, RestoreCount};
+use crate::redis::codec::Mark;
 use crate::request::HealthEvent;
 
 /// The outputs and replies that are not taken yet, and the next timeout.
@@ -51,6 +51,11 @@ pub(crate) enum Output {
     QueryGuard(u64, GuardQuery),
     /// The server has restarted, and its guard is over.
     Restarted(RestoreCount),
+    /// The long guard does not know the age of the server.
+    NoAge {
+        reason: String,
+        is_repetition: bool,
+    },
     /// A reply needs evidence from the sentinels. It was read at this time, or is expected then.
     AskSentinels(Instant),
     /// Writes wait for a late replica, so the sentinels must say soon whether they rule it out.
@@ -71,6 +76,24 @@ pub(crate) enum Output {
         class: ErrorClass,
         count: u32,
     },
+}
+
+/// A query that the guard needs on the current connection, at this time.
+#[derive(Debug, PartialEq)]
+pub(crate) enum GuardQuery {
+    /// Repeat the queries of the dial, and pass their result to `on_greeting`.
+    Run(Instant),
+    /// Read the mark, and pass the result to `on_mark`.
+    ReadMark(Instant, Mark),
+    /// Leave the mark, and call `on_mark`.
+    LeaveMark(Instant, Mark),
+}
+
+/// The results of the restores after one restart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RestoreCount {
+    pub(crate) restored: u64,
+    pub(crate) not_restored: u64,
 }
 
 /// What the log says once about the protection against failovers and eviction.
@@ -95,6 +118,14 @@ pub(crate) enum LeaveReason {
     Broken(Cause),
     /// A new connection is open, or this one has not passed its test.
     Replaced,
+}
+
+impl GuardQuery {
+    /// Returns when the query is to be sent.
+    pub(crate) const fn at(&self) -> Instant {
+        let (Self::Run(at) | Self::ReadMark(at, _) | Self::LeaveMark(at, _)) = self;
+        *at
+    }
 }
 
 impl LeaveReason {

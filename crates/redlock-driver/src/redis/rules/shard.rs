@@ -16,7 +16,7 @@ use super::pipeline::{EndedTry, Entry};
 use super::requests::acceptance::RequestIds;
 use super::requests::recent_releases::RecentRelease;
 use super::requests::redirects::{Reroute, reroute};
-use crate::redis::cluster::Redirect;
+use crate::redis::slot_rules::Redirect;
 use crate::request::{Request, RequestId, Role};
 
 /// What the machine of a primary in a cluster knows beyond that of another server.

@@ -8,7 +8,7 @@ use redlock_core::{Fault, Instant, Reply};
 
 use super::outbox::{Outbox, Output};
 use super::pipeline::{Entry, Mode, Pipeline, PipelineOptions};
-use crate::redis::codec::Capabilities;
+use crate::redis::codec::{Capabilities, ServerState};
 use crate::request::{Request, RequestId};
 
 pub(super) const fn at(millis: u64) -> Instant {
@@ -38,4 +38,16 @@ pub(super) fn results(out: &mut Outbox<()>) -> Vec<Result<Reply, Fault>> {
     let mut replies = VecDeque::new();
     out.take_replies(&mut replies);
     replies.into_iter().map(|it| it.into_parts().2).collect()
+}
+
+/// Makes the reply to `INFO` from its fields, which spaces separate.
+pub(super) fn info(fields: &str) -> Reply {
+    Reply::Text(fields.replace(' ', "\r\n").as_bytes().into())
+}
+
+/// Makes what a server tells by these fields of `INFO`.
+pub(super) fn server_state(fields: &str) -> ServerState {
+    let mut state = ServerState::default();
+    state.add_info(&info(fields));
+    state
 }

@@ -19,8 +19,11 @@ use super::testing::at;
 use super::{
     MAX_RETIRED, NodeKind, NodeMachine, Output, PrimaryStatus, RerouteScope, TICK_INTERVAL,
 };
+use crate::redis::codec;
 use crate::redis::connect::Resolved;
+use crate::redis::rules::NextQuery;
 use crate::redis::sentinel::{Primary, Verdict, View};
+use crate::redis::testing::{STOCK_INFO, stock_reply};
 use crate::redis::testing::{delayed_release, delete, extend, fenced, on_two_keys, set, words};
 use crate::request::{NodeSettings, Request, RequestId, Role, SendOptions};
 
@@ -281,6 +284,11 @@ impl World {
     }
 
     fn execute(&mut self, names: &[Name], verb: &str, may_fail: bool) -> Value {
+        match verb {
+            "INFO" => return Value::BulkString(STOCK_INFO.into()),
+            "ROLE" => return redis::parse_redis_value(b"*3\r\n+master\r\n:0\r\n*0\r\n").unwrap(),
+            _ => {}
+        }
         if verb == "DELIFEQ" || (may_fail && self.below(8) == 0) {
             let errors = [
                 "LOADING",
@@ -317,11 +325,13 @@ impl World {
                 .on_dial_failed(self.now(), Cause::new(CauseKind::Unreachable));
         }
         let is_fallback = may_fail && self.below(8) == 0;
+        let now = self.now();
         let mut resolved = Resolved::default();
         resolved.failure = is_fallback.then(|| Cause::new(CauseKind::Unreachable));
-        let Some(generation) = self.machine.on_dialled(self.now(), None, resolved) else {
+        let Some(generation) = self.machine.on_dialled(self.now(), resolved) else {
             return assert!(is_fallback, "the dial was not cancelled");
         };
+        greet(&mut self.machine, now, generation);
         self.connections.insert(generation, VecDeque::new());
     }
 
@@ -380,6 +390,7 @@ impl World {
                 | Output::Moved
                 | Output::QueryGuard(..)
                 | Output::Restarted(_)
+                | Output::NoAge { .. }
                 | Output::WaitRefused(_)
                 | Output::WaitAccepted
                 | Output::ListReplicas
@@ -451,6 +462,20 @@ fn started<S>(kind: NodeKind<S>, seed: u64) -> NodeMachine<S> {
     let mut machine = NodeMachine::new(kind, NodeSettings::default(), Arc::default());
     machine.on_task_started(seed);
     machine
+}
+
+/// Lets a stock server reply to the queries of a dial.
+fn greet<S>(machine: &mut NodeMachine<S>, now: Instant, generation: u64) {
+    let mut query = machine.dial_query().unwrap();
+    let commands = query.commands(now).to_pipeline();
+    let replies = commands
+        .cmd_iter()
+        .map(|it| codec::reply(stock_reply(&words(it)).unwrap()));
+
+    let Ok(NextQuery::Done(greeting)) = query.on_result(now, Ok(replies.collect())) else {
+        panic!("one round trip is enough");
+    };
+    machine.on_greeting(now, generation, greeting);
 }
 
 fn shard<S>() -> NodeMachine<S> {
@@ -559,7 +584,7 @@ fn pending_releases_are_bounded_and_end_when_their_keys_must_have_expired() {
 fn request_that_has_its_connection_is_written_also_after_its_deadline() {
     let mut machine = started(NodeKind::Standalone, 0);
     machine.send(at(0), set(1, 100), (), SendOptions::default());
-    machine.on_dialled(at(99), None, Resolved::default());
+    machine.on_dialled(at(99), Resolved::default());
     machine.handle_timeout(at(101));
     assert!(replies_of(&mut machine).is_empty());
     assert!(machine.poll_write(at(101)).is_some());
@@ -570,7 +595,7 @@ fn node_that_has_stopped_dialling_dials_for_a_release_that_times_out() {
     let mut machine = started(NodeKind::Standalone, 0);
     machine.send(at(0), extend(1, 100), (), SendOptions::default());
     machine.send(at(0), delete(2, 20_000), (), SendOptions::default());
-    machine.on_dialled(at(0), None, Resolved::default());
+    machine.on_dialled(at(0), Resolved::default());
     while let Some(batch) = machine.poll_write(at(0)) {
         machine.on_written(batch.id);
     }
@@ -593,7 +618,7 @@ fn connections_that_were_opened_together_are_replaced_at_different_times() {
     let seconds = (0..64).map(|seed| {
         let mut machine = started(NodeKind::Standalone, seed);
         machine.send(Instant::EPOCH, extend(1, 100), (), SendOptions::default());
-        machine.on_dialled(Instant::EPOCH, None, Resolved::default());
+        machine.on_dialled(Instant::EPOCH, Resolved::default());
 
         let end_of = |second: u64| at(1_000 * (second + 1)).saturating_sub(Duration::from_nanos(1));
         (0..60)

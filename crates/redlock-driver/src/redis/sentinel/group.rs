@@ -17,7 +17,7 @@ use futures_util::task::AtomicWaker;
 use redlock_core::{Cause, Instant};
 
 use super::rules::primary::SentinelMachine;
-use super::rules::{Primary, Query, View};
+use super::rules::{Primary, SentinelQuery, View};
 use super::warnings::Warnings;
 use crate::runtime::lock;
 
@@ -134,7 +134,7 @@ impl Group {
     }
 
     /// Notes that a query is being sent to a sentinel, and returns what it asks for.
-    pub(super) fn begin_query(&self, now: Instant, key: usize) -> Query {
+    pub(super) fn begin_query(&self, now: Instant, key: usize) -> SentinelQuery {
         lock(&self.state).machine.begin_query(now, key)
     }
 

@@ -13,7 +13,7 @@
 mod group;
 mod queries;
 mod replies;
-mod rules;
+pub(super) mod rules;
 mod survey;
 mod task;
 mod warnings;
@@ -29,9 +29,6 @@ use redlock_core::{Cause, CauseKind, ConfigError, Instant, Party, Problem, print
 use self::group::Group;
 pub(crate) use self::group::Member;
 use self::queries::value_or_cause;
-pub(crate) use self::rules::evidence::{
-    ConfirmationScope, DeferredReply, DeferredReview, Evidence, WaitPermission,
-};
 pub(crate) use self::rules::failover::{FailoverState, ViewChange};
 use self::rules::primary::SentinelMachine;
 pub(crate) use self::rules::survey::{Agreement, Survey};

@@ -12,7 +12,9 @@ use redlock_core::{Cause, CauseKind, Instant, Problem};
 use super::Sentinels;
 use super::replies::{CachedInfo, InstanceFields, announced_replicas, unannounced_replicas};
 use super::rules::replicas::ListedReplica;
-use super::rules::{FailoverStage, Listing, PeerQuery, Primary, Query, QueryReply, SentinelReport};
+use super::rules::{
+    FailoverStage, Listing, PeerQuery, Primary, SentinelQuery, SentinelReply, SentinelReport,
+};
 use crate::redis::codec::is_refusal;
 use crate::redis::connect::Purpose;
 use crate::redis::connect::dial::Attempt;
@@ -31,7 +33,7 @@ pub(super) struct SentinelConnection<C> {
 pub(super) struct FirstReport {
     pub(super) dialled_at: Instant,
     pub(super) asked_at: Instant,
-    pub(super) reply: QueryReply,
+    pub(super) reply: SentinelReply,
     /// The sentinel has refused a command that a login may allow.
     wants_login: bool,
 }
@@ -118,7 +120,7 @@ impl Sentinels {
                 .call(cmd("SUBSCRIBE").arg(channel).to_owned())
         };
         let subscriptions = join_all(channels.iter().map(subscribe));
-        let (subscribed, reply) = join(subscriptions, self.ask(&opened, Query::ALL)).await;
+        let (subscribed, reply) = join(subscriptions, self.ask(&opened, SentinelQuery::ALL)).await;
 
         let refusal = subscribed
             .into_iter()
@@ -142,13 +144,13 @@ impl Sentinels {
     pub(super) async fn ask(
         &self,
         sentinel: &SentinelConnection<impl Connection>,
-        query: Query,
-    ) -> Result<QueryReply, Cause> {
+        query: SentinelQuery,
+    ) -> Result<SentinelReply, Cause> {
         match query.peers {
             PeerQuery::Always => {
                 let report = self.report(sentinel, query.has_replicas);
                 let (report, listing) = join(report, self.list(sentinel)).await;
-                Ok(QueryReply {
+                Ok(SentinelReply {
                     report: report?,
                     listing: Some(listing),
                 })
@@ -160,7 +162,7 @@ impl Sentinels {
                 } else {
                     Some(self.list(sentinel).await)
                 };
-                Ok(QueryReply { report, listing })
+                Ok(SentinelReply { report, listing })
             }
         }
     }
@@ -316,7 +318,7 @@ pub(super) fn needs_query(message: &PushInfo, service: &str) -> bool {
 }
 
 /// Returns whether the sentinel has refused a list that a login may allow.
-fn lists_want_login(reply: &QueryReply) -> bool {
+fn lists_want_login(reply: &SentinelReply) -> bool {
     if let Some(listing) = &reply.listing
         && listing.peers.as_ref().is_err_and(wants_login)
     {

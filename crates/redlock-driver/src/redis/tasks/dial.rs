@@ -11,12 +11,12 @@ use futures_util::future::join;
 use redis::{RedisError, Value, cmd};
 use redlock_core::{Cause, CauseKind, ErrorClass};
 
-use super::guard_query;
+use super::server_queries;
 use super::shared::Shared;
-use crate::redis::codec;
+use crate::redis::codec::{self, Greeting};
 use crate::redis::connect::{
-    Attempt, CONNECT_TIMEOUT, DIAL_TIMEOUT, Greeting, Progress, Purpose, Resolved, Uptime, backoff,
-    no_connection, query_uptime, within,
+    Attempt, CONNECT_TIMEOUT, DIAL_TIMEOUT, Progress, Purpose, Resolved, backoff, no_connection,
+    query_run, within,
 };
 use crate::redis::endpoint::Endpoint;
 use crate::redis::sentinel::{Primary, Sentinels, Verdict};
@@ -26,7 +26,6 @@ use crate::runtime::{Runtime, timeout};
 /// A connection that is not used yet, and what is known of its server.
 pub(super) struct Dialled<C> {
     pub(super) connection: C,
-    pub(super) uptime: Option<Uptime>,
     pub(super) greeting: Option<Greeting>,
     pub(super) resolved: Resolved,
 }
@@ -70,29 +69,18 @@ pub(super) async fn dial<R: Connect>(
                 None => endpoint.connect(runtime, &attempt, Purpose::Requests).await,
             }
         };
-        let (connection, greeting) = guard_query::open_and_query(shared, open).await?;
-
-        let on_further_query = || {
-            if let Some(Greeting { took, .. }) = &greeting {
-                shared.input(|machine, now| machine.on_further_query(now, *took));
-            }
-        };
+        let (connection, greeting) = server_queries::open_and_query(shared, open).await?;
 
         // Replicas confirm by `WAIT`, which covers only the writes of its own connection.
         if replicas > 0 {
-            on_further_query();
+            if let Some(Greeting { took, .. }) = &greeting {
+                shared.input(|machine, now| machine.on_further_query(now, *took));
+            }
             refuse_proxy_pool(&connection).await?;
         }
-        let uptime = if options.settings.restart_guard.is_some() {
-            on_further_query();
-            Some(query_uptime(runtime, &connection).await?)
-        } else {
-            None
-        };
 
         Ok(Dialled {
             connection,
-            uptime,
             greeting,
             resolved: attempt.resolved(),
         })
@@ -187,44 +175,11 @@ async fn run_id(
     runtime: &impl Runtime,
     connection: &impl Connection,
     limit: Duration,
-) -> Option<String> {
+) -> Option<Box<str>> {
     let deadline = runtime.now().saturating_add(limit);
-    match timeout::timeout_at(runtime, deadline, query_uptime(runtime, connection)).await? {
-        Ok(Uptime::Known { run_id, .. }) => Some(run_id),
-        Ok(Uptime::Unknown(_)) | Err(_) => None,
-    }
-}
-
-/// Asks a server once a second how long it has been running, until that is known. Does nothing
-/// without a connection.
-pub(super) async fn watch_uptime<R: Connect>(
-    shared: Arc<Shared<R>>,
-    generation: u64,
-    connection: Option<R::Connection>,
-) {
-    let Some(connection) = connection else {
-        return;
-    };
-    let runtime = &shared.runtime;
-
-    loop {
-        timeout::sleep(runtime, QUERY_INTERVAL).await;
-        let deadline = runtime.now().saturating_add(QUERY_TIMEOUT);
-        let reply =
-            timeout::timeout_at(runtime, deadline, query_uptime(runtime, &connection)).await;
-        let Some(Ok(uptime)) = reply else {
-            continue;
-        };
-
-        let is_known = matches!(uptime, Uptime::Known { .. });
-        shared.input(|machine, now| machine.on_uptime(now, generation, uptime));
-        if is_known {
-            return;
-        }
-    }
+    let reply = timeout::timeout_at(runtime, deadline, query_run(connection)).await?;
+    reply.ok()?.run?.id
 }
 
 /// How long a query on a new connection may take. No caller waits for it.
 const QUERY_TIMEOUT: Duration = backoff::BACKGROUND;
-
-const QUERY_INTERVAL: Duration = Duration::from_secs(1);

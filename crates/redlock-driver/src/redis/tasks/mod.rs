@@ -4,13 +4,13 @@
 //! uses a connection of the user, and the future of each request makes its own calls.
 
 mod dial;
-mod guard_query;
 mod lag_rules;
 mod last_connection;
 mod log;
 mod managed;
 mod node_task;
 mod replies;
+mod server_queries;
 mod shared;
 mod task_state;
 pub(super) mod unmanaged;

@@ -63,10 +63,10 @@ const LAYERS: [(&str, &str, &str); 20] = [
     (
         "verdicts",
         "redis/sentinel/rules/",
-        "pipeline codec request",
+        "codec request",
     ),
     ("pipeline", "redis/rules/pipeline/", "connect codec request"),
-    ("slots", "redis/cluster/slot_rules.rs", ""),
+    ("slots", "redis/slot_rules.rs", ""),
     ("connect", "redis/connect/", "socket codec request runtime"),
     ("socket", "redis/socket/", "codec request runtime"),
     ("codec", "redis/codec/", "request"),
@@ -127,7 +127,7 @@ mod tests {
         assert_eq!(import("request/health.rs", "log_target.rs"), 0);
         assert_eq!(import("redis/rules/machine.rs", "redis/rules/outbox.rs"), 0);
         assert_eq!(
-            import("redis/rules/machine.rs", "redis/cluster/slot_rules.rs"),
+            import("redis/rules/machine.rs", "redis/slot_rules.rs"),
             0
         );
         assert_eq!(

@@ -81,9 +81,19 @@ impl<S> ConnectionSet<S> {
         self.opened
     }
 
-    /// Sets whether the connections ask for `INFO`, and whether their server can evict keys.
-    pub(crate) fn set_survey(&mut self, has_info: bool, can_evict: bool) {
-        self.options.has_info = has_info;
+    pub(crate) const fn follows_replicas(&self) -> bool {
+        self.options.follows_replicas
+    }
+
+    /// Sets from when the connections may send `INFO` and `WAIT`, and whether their server can evict.
+    pub(crate) fn set_queries(
+        &mut self,
+        info_from: Option<Instant>,
+        wait_from: Instant,
+        can_evict: bool,
+    ) {
+        self.options.info_from = info_from;
+        self.options.wait_from = wait_from;
         self.options.can_evict = can_evict;
 
         let options = self.options;

@@ -11,7 +11,8 @@ use crate::redis::rules::outbox::Output;
 use crate::redis::rules::phase::Phase;
 use crate::redis::rules::pipeline::{BatchId, Pipeline, ReplicaConfirmation};
 use crate::redis::rules::requests::repeated_releases::LastTry;
-use crate::redis::sentinel::{ConfirmationScope, Verdict, View, ViewChange, failover_cause};
+use crate::redis::rules::sentinel::ConfirmationScope;
+use crate::redis::sentinel::{Verdict, View, ViewChange, failover_cause};
 
 /// Failovers by sentinels.
 impl<S> NodeMachine<S> {

@@ -10,13 +10,13 @@ use redis::Value;
 use redlock_core::{Cause, Fault, Instant, Reply};
 
 use super::batch::{CallResult, MAX_BATCH, UNEXPECTED};
-use super::confirmation::ReplicaConfirmation;
 use super::entry::Entry;
 use super::in_flight::SentBatch;
+use super::joined_scripts;
 use super::query::{Query, QueryReply};
-use super::{joined_scripts, replicas};
-use crate::redis::codec;
-use crate::redis::connect::Mark;
+use super::replicas::confirmation::ReplicaConfirmation;
+use super::replicas::required;
+use crate::redis::codec::{self, Mark};
 
 /// A batch whose replies are being read.
 pub(crate) struct BatchReplies<S> {
@@ -25,7 +25,7 @@ pub(crate) struct BatchReplies<S> {
     entries: VecDeque<Entry<S>>,
     outcome: BatchOutcome,
     /// Why replicas have not confirmed its writes.
-    unconfirmed: Option<Cause>,
+    wait_failure: Option<Cause>,
     /// Set if it ends with a query, unless the connection has broken.
     query: Option<Box<QueryReply>>,
     /// Set if that is a confirmation query.
@@ -63,15 +63,15 @@ impl<S> BatchReplies<S> {
         // A batch has its requests, the read of the mark and the query. It is read from its end.
         let mut query = None;
         let mut confirmation = None;
-        let mut unconfirmed = None;
+        let mut wait_failure = None;
         if let Some(sent) = &batch.query
             && let Some(reply) = outcome.take_query_reply(sent.commands)
         {
             if sent.asks_confirmation && reply.wait.is_some() {
                 confirmation = Some(ReplicaConfirmation::new(&reply));
             }
-            if let Some(required) = &reply.required {
-                unconfirmed = replicas::read_wait(required, replicas);
+            if let Some(count) = &reply.required {
+                wait_failure = required::read_wait(count, replicas);
             }
             query = Some(reply);
         }
@@ -88,7 +88,7 @@ impl<S> BatchReplies<S> {
             number: batch.number,
             entries: batch.entries,
             outcome,
-            unconfirmed,
+            wait_failure,
             query,
             confirmation,
             is_marked,
@@ -143,8 +143,8 @@ impl<S> BatchReplies<S> {
     }
 
     /// Returns why replicas have not confirmed the writes of the batch.
-    pub(super) const fn unconfirmed(&self) -> Option<&Cause> {
-        self.unconfirmed.as_ref()
+    pub(super) const fn wait_failure(&self) -> Option<&Cause> {
+        self.wait_failure.as_ref()
     }
 
     /// Returns the requests that are not taken out yet.

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use redlock_core::{Instant, ServerError};
 
-use crate::redis::cluster::Redirect;
 use crate::redis::rules::pipeline::Entry;
+use crate::redis::slot_rules::Redirect;
 use crate::request::Role;
 
 /// Where a request goes for its next try.

@@ -3,11 +3,10 @@
 //! This file has the input and the output: what one sentinel says, and what a node is told of all
 //! of them.
 
-pub(super) mod evidence;
 pub(super) mod failover;
 pub(super) mod primary;
 pub(super) mod query_plan;
-pub(super) mod replicas;
+pub(crate) mod replicas;
 pub(super) mod roster;
 pub(super) mod schedule;
 pub(super) mod survey;
@@ -19,11 +18,10 @@ use redlock_core::{Cause, CauseKind, Instant, Problem};
 
 use self::replicas::{Candidates, ListedReplica};
 use crate::redis::codec::address_name;
-use crate::redis::rules::pipeline::{PromotionOrder, Supervisor};
 
-/// The reply of a sentinel to a [`Query`].
+/// The reply of a sentinel to a [`SentinelQuery`].
 #[derive(Clone, Debug)]
-pub(super) struct QueryReply {
+pub(super) struct SentinelReply {
     pub(super) report: SentinelReport,
     /// Set if it was asked for the other sentinels.
     pub(super) listing: Option<Listing>,
@@ -68,7 +66,7 @@ pub(super) type ReplicaList = Result<Vec<ListedReplica>, Cause>;
 
 /// What a sentinel is asked besides its report.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Query {
+pub(super) struct SentinelQuery {
     pub(super) peers: PeerQuery,
     pub(super) has_replicas: bool,
 }
@@ -171,14 +169,14 @@ pub(crate) enum Verdict {
     Primary(Primary),
 }
 
-impl Query {
+impl SentinelQuery {
     pub(super) const ALL: Self = Self {
         peers: PeerQuery::Always,
         has_replicas: true,
     };
 }
 
-impl QueryReply {
+impl SentinelReply {
     /// Returns the id of the sentinel, if it has given it.
     fn id(&self) -> Option<&Arc<str>> {
         self.listing.as_ref()?.id.as_ref()
@@ -202,29 +200,6 @@ impl View {
         } else {
             None
         }
-    }
-}
-
-impl KnownReplicas {
-    /// Returns who says which replica would be promoted first.
-    pub(crate) fn supervisor(&self) -> Supervisor<'_> {
-        match self {
-            Self::Unknown | Self::Listed(_) => Supervisor::Sentinels(self),
-            Self::Forbidden => Supervisor::Unknown,
-        }
-    }
-}
-
-impl PromotionOrder for KnownReplicas {
-    fn rank(&self, address: &Arc<str>) -> Option<u32> {
-        match self {
-            Self::Listed(candidates) => candidates.rank(address),
-            Self::Unknown | Self::Forbidden => Some(0),
-        }
-    }
-
-    fn are_all_first(&self) -> bool {
-        matches!(self, Self::Listed(candidates) if candidates.are_all_first())
     }
 }
 

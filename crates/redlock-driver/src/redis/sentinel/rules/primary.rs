@@ -18,8 +18,8 @@ use super::replicas::ReplicaRule;
 use super::roster::{Roster, Sentinel};
 use super::schedule::{AT_ONCE, REPLY_MARGIN};
 use super::{
-    FailoverStage, KnownReplicas, Primary, Query, QueryReply, SentinelReport, Verdict, View,
-    reset_advice,
+    FailoverStage, KnownReplicas, Primary, SentinelQuery, SentinelReply, SentinelReport, Verdict,
+    View, reset_advice,
 };
 
 /// Combines the reports of the sentinels of one primary.
@@ -113,17 +113,17 @@ impl SentinelMachine {
     }
 
     /// Notes that a query is being sent, and returns what it asks for.
-    pub(crate) fn begin_query(&mut self, now: Instant, key: usize) -> Query {
+    pub(crate) fn begin_query(&mut self, now: Instant, key: usize) -> SentinelQuery {
         if let Some(sentinel) = self.roster.get_mut(key) {
             sentinel.schedule_mut().on_asked(now);
         }
 
         match self.roster.get(key) {
-            Some(sentinel) => Query {
+            Some(sentinel) => SentinelQuery {
                 peers: query_plan::peer_query(now, &self.roster, sentinel),
                 has_replicas: query_plan::needs_replicas(now, sentinel, self.list_demand(now)),
             },
-            None => Query::ALL,
+            None => SentinelQuery::ALL,
         }
     }
 
@@ -133,7 +133,7 @@ impl SentinelMachine {
         now: Instant,
         key: usize,
         asked_at: Instant,
-        reply: QueryReply,
+        reply: SentinelReply,
     ) {
         let reported = Configuration {
             primary: reply.report.primary.clone(),

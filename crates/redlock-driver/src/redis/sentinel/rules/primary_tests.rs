@@ -36,15 +36,15 @@ fn report((epoch, port, stage): (u64, u16, FailoverStage)) -> SentinelReport {
     }
 }
 
-fn without_listing(report: SentinelReport) -> QueryReply {
-    QueryReply {
+fn without_listing(report: SentinelReport) -> SentinelReply {
+    SentinelReply {
         report,
         listing: None,
     }
 }
 
-fn with_listing(report: SentinelReport, listing: Listing) -> QueryReply {
-    QueryReply {
+fn with_listing(report: SentinelReport, listing: Listing) -> SentinelReply {
+    SentinelReply {
         report,
         listing: Some(listing),
     }
@@ -276,7 +276,7 @@ const ALONE: Knows = Knows {
 };
 
 impl Knows {
-    fn reply(self) -> QueryReply {
+    fn reply(self) -> SentinelReply {
         let peer = |id: char| Peer {
             id: id.to_string().into(),
             host: id.to_string().into(),
@@ -919,7 +919,7 @@ fn healthy_replica() -> ListedReplica {
 }
 
 /// Returns a reply that lists this replica, and a healthy one.
-fn reply_with(replica: ListedReplica) -> QueryReply {
+fn reply_with(replica: ListedReplica) -> SentinelReply {
     let other = ListedReplica {
         name: "other:1".into(),
         run_id: Some("other".into()),

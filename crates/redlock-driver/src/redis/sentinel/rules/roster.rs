@@ -18,7 +18,7 @@ use redlock_core::{Cause, CauseKind, Instant, Party};
 use self::sentinel::ReplyEffect;
 pub(crate) use self::sentinel::Sentinel;
 use super::replicas::{Electorate, Reports};
-use super::{Peer, Primary, QueryReply, SentinelReport};
+use super::{Peer, Primary, SentinelReply, SentinelReport};
 
 /// The sentinels that are followed.
 ///
@@ -70,7 +70,7 @@ impl Roster {
         now: Instant,
         key: usize,
         asked_at: Instant,
-        reply: QueryReply,
+        reply: SentinelReply,
     ) -> Option<ReplyEffect> {
         // A load balancer may lead to a sentinel that is known under another address. If its
         // primary cannot be reached, the wait for that primary must not begin again.
@@ -250,7 +250,7 @@ impl Roster {
 
     /// Returns whether a reply is from this deployment: it has the id of a known sentinel, or names
     /// the primary that one names.
-    pub(crate) fn recognises(&self, reply: &QueryReply) -> bool {
+    pub(crate) fn recognises(&self, reply: &SentinelReply) -> bool {
         self.iter()
             .any(|it| is_sender(it, reply) || it.names(&reply.report.primary))
     }
@@ -479,7 +479,7 @@ impl Roster {
 }
 
 /// Returns whether a reply has the id of this sentinel.
-fn is_sender(sentinel: &Sentinel, reply: &QueryReply) -> bool {
+fn is_sender(sentinel: &Sentinel, reply: &SentinelReply) -> bool {
     reply.id().is_some_and(|id| sentinel.id() == Some(id))
 }
 

@@ -1,7 +1,5 @@
 //! Writes that replicas must confirm.
 
-use crate::redis::testing::unguarded;
-
 use super::*;
 use crate::api::manager::Manager;
 use crate::redis::testing::delayed_release;
@@ -148,7 +146,7 @@ async fn nothing_is_sent_through_a_proxy_with_connections_of_its_own() {
 async fn unconfirmed_extension_does_not_limit_a_later_one() {
     let (server, config) = (
         FakeServer::new([]),
-        unguarded().replicas(1).build().unwrap(),
+        redlock_core::Config::builder().replicas(1).build().unwrap(),
     );
     let manager = Manager::single_on(server.clone(), FakeServer::client(), config).unwrap();
     let valid_for = tokio::spawn(async move {

@@ -3,7 +3,6 @@
 use std::assert_matches;
 
 use super::*;
-use crate::redis::testing::unguarded;
 
 #[test]
 fn node_connects_at_the_first_command() {
@@ -200,7 +199,7 @@ async fn connecting_may_take_the_operation_timeout_but_does_not_wait_for_a_dial_
         ([FakeDial::Hang, FakeDial::Accept], 1_000),
     ] {
         let server = FakeServer::new(dials);
-        let config = unguarded()
+        let config = redlock_core::Config::builder()
             .operation_timeout(Duration::from_secs(2))
             .build()
             .unwrap();

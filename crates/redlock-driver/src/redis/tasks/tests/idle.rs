@@ -2,8 +2,6 @@
 
 use std::assert_matches;
 
-use crate::redis::testing::unguarded;
-
 use super::*;
 use crate::api::manager::Manager;
 use crate::request::KeyState;
@@ -163,7 +161,7 @@ async fn dropped_lease_does_not_wait_for_the_test() {
     let manager = Manager::single_on(
         server.clone(),
         FakeServer::client(),
-        unguarded().build().unwrap(),
+        redlock_core::Config::default(),
     )
     .unwrap();
     let lock = manager.lock("k");
@@ -261,16 +259,18 @@ async fn try_acquire_goes_on_with_a_new_connection_and_a_new_token() {
         let manager = Manager::single_on(
             server.clone(),
             FakeServer::client(),
-            unguarded().build().unwrap(),
+            redlock_core::Config::default(),
         )
         .unwrap();
         let try_acquire = |resource| {
             let lock = manager.lock(resource);
             tokio::spawn(async move { lock.try_acquire().await })
         };
-        let _first = try_acquire("first");
+        let first = try_acquire("first");
         settle().await;
-        server.reply(0, 0, Ok(Value::Okay));
+        server.reply(0, 0, Ok(Value::Nil));
+        // A held lease would keep the connection in use with its probes.
+        assert!(first.await.unwrap().is_err());
         after(1_500).await;
         let lease = try_acquire("second");
         settle().await;
@@ -299,6 +299,7 @@ async fn watches_outlast_the_replacement_of_a_connection_to_the_same_server() {
     for (run, goes_on) in [(Some("same"), true), (Some("other"), false), (None, false)] {
         let (server, node) = rig([]);
         prove(&server, &node, 0).await;
+        server.test_info_sections();
         let mut watch = node.watch(&"k".into()).unwrap();
         let watching = tokio::spawn(async move {
             while std::future::poll_fn(|cx| watch.poll_state(cx)).await != KeyState::Ended {}

@@ -7,12 +7,11 @@ use crate::api::manager::Manager;
 use crate::api::queue::{ClaimCall, ClaimScripts, LuaScript, QueueScript, ScriptRunner};
 use crate::node::{IntoNode, Node};
 use crate::redis::socket::Connect as _;
-use crate::redis::testing::unguarded;
 
 static SCRIPT: LuaScript = LuaScript::new(QueueScript::Counts, "return 1", |_| Ok(Reply::Int(1)));
 
 fn runner(server: &FakeServer, node: impl IntoNode<FakeServer>) -> ScriptRunner<FakeServer> {
-    Manager::single_on(server.clone(), node, unguarded().build().unwrap())
+    Manager::single_on(server.clone(), node, redlock_core::Config::default())
         .unwrap()
         .script_runner()
         .unwrap()

@@ -16,7 +16,7 @@ const GUARD: Duration = Duration::from_secs(30);
 fn rig(
     dials: impl IntoIterator<Item = FakeDial>,
 ) -> (FakeServer, Arc<ManagedConnection<FakeServer>>) {
-    rig_with(
+    let (server, node) = rig_with(
         dials,
         ManagedOptions {
             settings: NodeSettings {
@@ -25,7 +25,9 @@ fn rig(
             },
             ..ManagedOptions::default()
         },
-    )
+    );
+    server.test_info();
+    (server, node)
 }
 
 fn info(run_id: &str, uptime: u64) -> Value {
@@ -153,13 +155,14 @@ async fn server_that_does_not_reply_to_info_is_down() {
     let fault = ended(first).await.unwrap_err();
     assert_eq!(fault.cause().kind(), CauseKind::Unreachable);
     assert_eq!(server.calls(0), ["INFO -"]);
-    // It replies the next time.
-    after(100).await;
-    assert_eq!(server.calls(1), ["INFO -"]);
-    server.reply(1, 0, Ok(info("a", 1_000)));
+    // It replies to the latest attempt.
+    let last = server.dialled() - 1;
+    assert!(last > 0);
+    assert_eq!(server.calls(last), ["INFO -"]);
+    server.reply(last, 0, Ok(info("a", 1_000)));
     settle().await;
     let _votes = send(&node, &set(2, 1_000_000)).await;
-    assert_eq!(server.calls(1)[1..], ["SET 02"]);
+    assert_eq!(server.calls(last)[1..], ["SET 02"]);
 }
 
 #[tokio::test(start_paused = true)]

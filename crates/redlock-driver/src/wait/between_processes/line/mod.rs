@@ -19,7 +19,7 @@ use self::redis_place::ScriptPlace;
 pub(crate) use self::redis_place::wake_line;
 use crate::log_target;
 use crate::node::Node;
-use crate::redis::cluster::hash_slot;
+use crate::redis::slot_rules::hash_slot;
 use crate::runtime::{OnDrop, Runtime, RuntimeId, fork, is_same, lock, timeout};
 
 /// Chooses the node for each place of a manager, and runs a task for it.

@@ -433,7 +433,7 @@ mod tests {
     use super::*;
 
     fn hash_slot(key: &str) -> u16 {
-        crate::redis::cluster::hash_slot(key.as_bytes())
+        crate::redis::slot_rules::hash_slot(key.as_bytes())
     }
 
     #[test]

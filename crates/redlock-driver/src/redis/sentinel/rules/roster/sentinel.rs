@@ -11,7 +11,7 @@ use redlock_core::{Cause, CauseKind, Instant};
 use crate::redis::sentinel::rules::replicas::SentinelList;
 use crate::redis::sentinel::rules::schedule::{Schedule, covered_until};
 use crate::redis::sentinel::rules::{
-    FailoverStage, Listing, Peer, Primary, QueryReply, ReplicaList, SentinelReport,
+    FailoverStage, Listing, Peer, Primary, ReplicaList, SentinelReply, SentinelReport,
 };
 
 /// What is known of the sentinel at one address.
@@ -106,7 +106,7 @@ impl Sentinel {
         &mut self,
         now: Instant,
         asked_at: Instant,
-        reply: QueryReply,
+        reply: SentinelReply,
         unusable_since: Option<Instant>,
     ) -> ReplyEffect {
         let mut effect = ReplyEffect {

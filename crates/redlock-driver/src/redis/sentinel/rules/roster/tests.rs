@@ -20,7 +20,7 @@ fn with_url(names: &[&str]) -> Roster {
 
 /// Returns the reply of one of three sentinels that name primary 1. Each peer has its id as its
 /// host.
-fn reply(id: Option<&str>, peers: &[&str]) -> QueryReply {
+fn reply(id: Option<&str>, peers: &[&str]) -> SentinelReply {
     let peer = |id: &&str| Peer {
         id: (*id).into(),
         host: (*id).into(),
@@ -43,17 +43,17 @@ fn reply(id: Option<&str>, peers: &[&str]) -> QueryReply {
         promoted_for: None,
         down_after: Duration::ZERO,
     };
-    QueryReply {
+    SentinelReply {
         report,
         listing: Some(listing),
     }
 }
 
-fn peers_of(reply: &mut QueryReply) -> &mut [Peer] {
+fn peers_of(reply: &mut SentinelReply) -> &mut [Peer] {
     reply.listing.as_mut().unwrap().peers.as_mut().unwrap()
 }
 
-fn tell(roster: &mut Roster, key: usize, reply: QueryReply) {
+fn tell(roster: &mut Roster, key: usize, reply: SentinelReply) {
     let effect = roster.on_reply(NOW, key, NOW, reply).unwrap();
     roster.update(effect.former.as_ref());
 }

@@ -14,8 +14,6 @@ use crate::request::{Request, Role};
 /// What a node knows of the memory of its server.
 #[derive(Default)]
 pub(crate) struct EvictionWatch {
-    /// `None` unless the server can evict keys.
-    memory: Option<Memory>,
     read_at: Instant,
     /// The replication id of the server, and the last number of keys that it has evicted.
     server: Option<Arc<str>>,
@@ -26,7 +24,7 @@ pub(crate) struct EvictionWatch {
 
 impl EvictionWatch {
     /// Takes the reply to a question about the memory.
-    pub(super) fn on_reply(&mut self, now: Instant, state: &ServerState) {
+    pub(crate) fn on_reply(&mut self, now: Instant, state: &ServerState) {
         self.read_at = now;
 
         // The number of another server cannot be compared.
@@ -44,21 +42,15 @@ impl EvictionWatch {
                 self.evicted_at = Some(now);
             }
         }
-
-        if state.memory.is_some() || state.refusal.is_some() {
-            self.memory = state.memory.clone().filter(Memory::can_evict);
-        }
-    }
-
-    /// Returns the memory of a server that can evict keys.
-    #[inline]
-    pub(super) const fn memory(&self) -> Option<&Memory> {
-        self.memory.as_ref()
     }
 
     /// Returns why this request must not succeed, by the last reply.
-    pub(super) fn refusal(&self, now: Instant, request: &Request) -> Option<Cause> {
-        let memory = self.memory.as_ref()?;
+    pub(crate) fn refusal(
+        &self,
+        now: Instant,
+        memory: &Memory,
+        request: &Request,
+    ) -> Option<Cause> {
         if !is_at_risk(request, memory) {
             return None;
         }
@@ -84,18 +76,20 @@ impl EvictionWatch {
     }
 
     /// Returns whether the last reply is recent enough to refuse requests without writing them.
-    pub(super) fn is_recent(&self, now: Instant) -> bool {
+    pub(crate) fn is_recent(&self, now: Instant) -> bool {
         now.saturating_since(self.read_at) < MAX_AGE
     }
 
     /// Returns whether this request must wait for a recent reply. The key of a refused acquire is
     /// deleted again, but an item would stay in its queue.
-    pub(super) fn needs_recent_reply(&self, now: Instant, request: &Request) -> bool {
-        let Some(memory) = &self.memory else {
-            return false;
-        };
+    pub(crate) fn needs_recent_reply(
+        &self,
+        now: Instant,
+        memory: &Memory,
+        request: &Request,
+    ) -> bool {
         let is_item_at_risk = request.description.stores_item && is_at_risk(request, memory);
-        is_item_at_risk || self.refusal(now, request).is_some()
+        is_item_at_risk || self.refusal(now, memory, request).is_some()
     }
 }
 
@@ -114,66 +108,48 @@ const MAX_AGE: Duration = Duration::from_millis(100);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::redis::codec::Replication;
-    use crate::redis::rules::testing::at;
+    use crate::redis::rules::testing::{at, server_state};
     use crate::redis::testing::{delete, extend, set};
 
-    fn state(policy: &str, used: u64, evicted_keys: u64) -> ServerState {
-        ServerState {
-            memory: Some(Memory {
-                used,
-                limit: 1_000,
-                policy: policy.into(),
-            }),
-            evicted_keys: Some(evicted_keys),
-            ..ServerState::default()
-        }
+    fn state(id: &str, used: u64, evicted_keys: u64) -> ServerState {
+        server_state(&format!(
+            "role:master master_replid:{id} used_memory:{used} maxmemory:1000 \
+             maxmemory_policy:volatile-lru evicted_keys:{evicted_keys}"
+        ))
     }
 
-    fn refuses(watch: &EvictionWatch, millis: u64) -> bool {
-        watch.refusal(at(millis), &set(1, 900)).is_some()
+    /// Returns whether a request is refused at this time, after replies that have come 10 ms apart.
+    fn refuses(replies: &[ServerState], millis: u64, request: &Request) -> bool {
+        let mut watch = EvictionWatch::default();
+        for (number, reply) in (0..).zip(replies) {
+            watch.on_reply(at(10 * number), reply);
+        }
+
+        let memory = replies.last().unwrap().evictable_memory().unwrap();
+        watch.refusal(at(millis), memory, request).is_some()
     }
 
     #[test]
     fn acquire_is_refused_near_the_limit_of_a_server_that_evicts() {
-        for (policy, used, is_refused) in [
-            ("volatile-lru", 899, false),
-            ("volatile-lru", 900, true),
-            ("allkeys-lfu", 2_000, true),
-            ("noeviction", 2_000, false),
-        ] {
-            let mut watch = EvictionWatch::default();
-            watch.on_reply(at(0), &state(policy, used, 7));
-            assert_eq!(refuses(&watch, 0), is_refused, "{policy} {used}");
-
-            for request in [extend(1, 900), delete(1, 900)] {
-                assert_eq!(watch.refusal(at(0), &request), None);
-            }
+        for (used, is_refused) in [(899, false), (900, true), (2_000, true)] {
+            let replies = [state("a", used, 7)];
+            assert_eq!(refuses(&replies, 0, &set(1, 900)), is_refused, "{used}");
+            assert!(!refuses(&replies, 0, &extend(1, 900)));
+            assert!(!refuses(&replies, 0, &delete(1, 900)));
         }
     }
 
     #[test]
     fn acquire_is_refused_for_its_ttl_after_an_eviction() {
-        let mut watch = EvictionWatch::default();
-        watch.on_reply(at(0), &state("volatile-lru", 1, 7));
-        watch.on_reply(at(10), &state("volatile-lru", 1, 8));
-
+        let replies = [state("a", 1, 7), state("a", 1, 8)];
         let ttl = set(1, 900).ttl.unwrap().as_millis();
-        assert!(refuses(&watch, ttl + 9));
-        assert!(!refuses(&watch, ttl + 10));
+        assert!(refuses(&replies, ttl + 9, &set(1, 900)));
+        assert!(!refuses(&replies, ttl + 10, &set(1, 900)));
     }
 
     #[test]
     fn evictions_of_another_server_are_not_compared() {
-        let mut watch = EvictionWatch::default();
-        for (id, evicted_keys) in [("a", 0), ("b", 500)] {
-            let mut state = state("volatile-lru", 1, evicted_keys);
-            state.replication = Some(Replication {
-                id: Some(id.into()),
-                ..Replication::default()
-            });
-            watch.on_reply(at(0), &state);
-        }
-        assert!(!refuses(&watch, 0));
+        let replies = [state("a", 1, 0), state("b", 1, 500)];
+        assert!(!refuses(&replies, 10, &set(1, 900)));
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use redlock_core::{Cause, CauseKind, Fault, Instant, Problem};
 
-use super::wait_timeout::MAX_WAIT;
+use crate::redis::rules::pipeline::wait_timeout::MAX_FOR_SENTINEL;
 use crate::redis::rules::pipeline::{BatchId, EndedTry, Entry};
 use crate::redis::sentinel::rules::replicas::{Write, WriteKind};
 use crate::redis::sentinel::rules::{View, reset_advice};
@@ -103,7 +103,7 @@ impl<S> DeferredReply<S> {
     pub(super) fn deadline(&self, now: Instant) -> Instant {
         if self.entry().sink.is_none() {
             // A repeated release has no caller, and its own deadline may have passed long ago.
-            return self.read_at().saturating_add(MAX_WAIT);
+            return self.read_at().saturating_add(MAX_FOR_SENTINEL);
         }
 
         let request = &self.entry().request;

@@ -13,16 +13,15 @@ use redlock_core::{
     Cause, CauseKind, ConnectStep, Fault, Instant, Party, Problem, Reply, RestartGuard, RunChange,
 };
 
-use super::outbox::{Outbox, Output};
-use super::pipeline::{EndedTry, Entry};
-use crate::redis::connect::{Mark, RunReply};
+use crate::redis::codec::{Mark, RunReply};
+use crate::redis::rules::outbox::{GuardQuery, Outbox, Output, RestoreCount};
+use crate::redis::rules::pipeline::{EndedTry, Entry};
 use crate::request::{Request, RequestId, RequestKind};
 
 /// What a node knows of the run of its server, and the requests that wait for a change of it.
 pub(crate) struct RestartState<S> {
     guard: RestartGuard,
-    server: ServerState,
-    plan: RunQueryPlan,
+    run: RunState,
     /// The current connection has not replaced one that still worked.
     follows_outage: bool,
     /// When the node last found that the server may have forgotten keys.
@@ -39,7 +38,9 @@ pub(crate) struct RestartState<S> {
 }
 
 /// What the current connection has shown.
-enum ServerState {
+enum RunState {
+    /// The user has turned the guard off.
+    Off,
     /// There was no connection yet.
     Unknown,
     Known(Mark),
@@ -49,43 +50,16 @@ enum ServerState {
     Unsupported,
 }
 
-/// How a dial asks a server about its run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RunQueryPlan {
-    /// No query has had a reply yet, so the peer may be a proxy that closes the connection at it.
-    First,
-    WithInfo,
-    /// `INFO` was of no use. If it is forbidden, each try would add to the server's `ACL LOG`.
-    WithoutInfo,
-    /// The peer closes the connection at the query.
-    Never,
-}
-
-/// A query that the guard needs on the current connection, at this time.
-#[derive(Debug, PartialEq)]
-pub(crate) enum GuardQuery {
-    /// Ask about the run again, and pass the reply to `on_run`.
-    Run(Instant, RunQueryPlan),
-    /// Read the mark, and pass the result to `on_mark`.
-    ReadMark(Instant, Mark),
-    /// Leave the mark, and call `on_mark`.
-    LeaveMark(Instant, Mark),
-}
-
-/// The results of the restores after one restart.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RestoreCount {
-    pub(crate) restored: u64,
-    pub(crate) not_restored: u64,
-}
-
 /// The run of the server.
 impl<S> RestartState<S> {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new(is_on: bool) -> Self {
         Self {
             guard: RestartGuard::default(),
-            server: ServerState::Unknown,
-            plan: RunQueryPlan::First,
+            run: if is_on {
+                RunState::Unknown
+            } else {
+                RunState::Off
+            },
             follows_outage: false,
             changed_at: None,
             restores: None,
@@ -96,31 +70,31 @@ impl<S> RestartState<S> {
         }
     }
 
-    pub(super) const fn plan(&self) -> RunQueryPlan {
-        self.plan
+    pub(crate) const fn is_on(&self) -> bool {
+        !matches!(self.run, RunState::Off)
     }
 
     /// Remembers the key of a request that causes a dial. If that fails, so does the request, and a
     /// later dial may have none.
-    pub(super) fn remember_key(&mut self, request: &Request) {
+    pub(crate) fn remember_key(&mut self, request: &Request) {
         self.key = Some(Arc::clone(&request.key));
     }
 
     /// Returns the key of a current or recent request, which the user may therefore access.
-    pub(super) fn any_key(&self, waiting: Option<&Entry<S>>) -> Option<Arc<str>> {
+    pub(crate) fn any_key(&self, waiting: Option<&Entry<S>>) -> Option<Arc<str>> {
         match waiting.or_else(|| self.watches.values().next()) {
             Some(entry) => Some(Arc::clone(&entry.request.key)),
             None => self.key.clone(),
         }
     }
 
-    pub(super) const fn on_dialled(&mut self, follows_outage: bool) {
+    pub(crate) const fn on_dialled(&mut self, follows_outage: bool) {
         // A connection to a server that is loading does not end an outage.
-        self.follows_outage = follows_outage || matches!(self.server, ServerState::Unavailable(_));
+        self.follows_outage = follows_outage || matches!(self.run, RunState::Unavailable(_));
     }
 
     /// Takes the failure of a dial, which may show that the server was not serving.
-    pub(super) fn on_dial_failed(&mut self, now: Instant, cause: &Cause) {
+    pub(crate) fn on_dial_failed(&mut self, now: Instant, cause: &Cause) {
         let is_of_server = matches!(cause.party(), Party::Server | Party::Primary | Party::Shard);
         let is_turned_away = match cause.problem() {
             Problem::Refused | Problem::Reset | Problem::HandshakeEof | Problem::NoSocket => true,
@@ -135,70 +109,69 @@ impl<S> RestartState<S> {
     }
 
     /// Takes what the server of the current connection says about its run.
-    pub(super) fn on_run(&mut self, now: Instant, reply: RunReply, out: &mut Outbox<S>) {
+    pub(crate) fn on_run(
+        &mut self,
+        now: Instant,
+        asked_at: Instant,
+        reply: RunReply,
+        out: &mut Outbox<S>,
+    ) {
         self.contact_at = now;
 
         match reply {
             RunReply::Known(report, mark) => {
-                self.server = ServerState::Known(mark);
-                self.plan = match report.info {
-                    Some(_) => RunQueryPlan::WithInfo,
-                    None => RunQueryPlan::WithoutInfo,
-                };
-
-                let change = self.guard.observe(now, &report, self.follows_outage);
+                self.run = RunState::Known(mark);
+                let follows_outage = mem::take(&mut self.follows_outage);
+                let change = self.guard.observe(now, &report, follows_outage);
                 self.on_change(now, change, out);
             }
-            RunReply::Unavailable { asked_at, cause } => {
+            RunReply::Unavailable(cause) => {
                 if matches!(cause.code(), Some("LOADING" | "CLUSTERDOWN")) {
                     self.guard.on_not_serving(asked_at);
                 }
-                self.server = ServerState::Unavailable(cause);
+                self.run = RunState::Unavailable(cause);
             }
-            RunReply::Unsupported => self.server = ServerState::Unsupported,
-            RunReply::Closes => {
-                self.server = ServerState::Unsupported;
-                self.plan = RunQueryPlan::Never;
-            }
+            RunReply::Unsupported => self.run = RunState::Unsupported,
         }
 
         self.end_guard_if_over(out);
     }
 
     /// Notes that the server has the mark.
-    pub(super) fn on_marked(&mut self, out: &mut Outbox<S>) {
+    pub(crate) fn on_marked(&mut self, out: &mut Outbox<S>) {
         self.guard.on_marked();
         self.end_guard_if_over(out);
     }
 
     /// Notes a reply on the current connection, to a command that was sent at `sent_at`.
     #[inline]
-    pub(super) const fn on_reply(&mut self, now: Instant, sent_at: Instant) {
+    pub(crate) const fn on_reply(&mut self, now: Instant, sent_at: Instant) {
         self.contact_at = now;
 
         // Before its run is known, the server may be another one than the guard knows.
-        if matches!(self.server, ServerState::Known(_)) {
+        if matches!(self.run, RunState::Known(_)) {
             self.guard.on_served(sent_at);
         }
     }
 
-    /// Returns the next query, unless acquires may be sent.
-    pub(super) fn next_query(&self, now: Instant) -> Option<GuardQuery> {
+    /// Returns the next query, unless acquires may be sent. `lacks_age` says that a long guard
+    /// waits for the age of the server.
+    pub(crate) fn next_query(&self, now: Instant, lacks_age: bool) -> Option<GuardQuery> {
         let next_poll = now.saturating_add(QUERY_INTERVAL);
 
-        match &self.server {
-            ServerState::Unknown | ServerState::Unsupported => None,
-            ServerState::Unavailable(_) => Some(GuardQuery::Run(next_poll, self.plan)),
-            ServerState::Known(mark) => match self.guard.mark_at()? {
-                at if at <= next_poll => Some(GuardQuery::LeaveMark(at, mark.clone())),
-                _ => Some(GuardQuery::ReadMark(next_poll, mark.clone())),
-            },
+        match (&self.run, self.guard.mark_at()) {
+            (RunState::Unavailable(_), _) => Some(GuardQuery::Run(next_poll)),
+            (RunState::Known(mark), Some(at)) if at <= next_poll => {
+                Some(GuardQuery::LeaveMark(at, mark.clone()))
+            }
+            (RunState::Known(mark), Some(_)) => Some(GuardQuery::ReadMark(next_poll, mark.clone())),
+            _ => lacks_age.then(|| GuardQuery::Run(now.saturating_add(AGE_INTERVAL))),
         }
     }
 
-    pub(super) const fn mark(&self) -> Option<&Mark> {
-        match &self.server {
-            ServerState::Known(mark) => Some(mark),
+    pub(crate) const fn mark(&self) -> Option<&Mark> {
+        match &self.run {
+            RunState::Known(mark) => Some(mark),
             _ => None,
         }
     }
@@ -234,7 +207,7 @@ impl<S> RestartState<S> {
     }
 
     const fn is_guarded(&self) -> bool {
-        matches!(self.server, ServerState::Known(_)) && self.guard.mark_at().is_some()
+        matches!(self.run, RunState::Known(_)) && self.guard.mark_at().is_some()
     }
 }
 
@@ -242,17 +215,17 @@ impl<S> RestartState<S> {
 impl<S> RestartState<S> {
     /// Returns whether [`refusal`](Self::refusal) refuses any request but a restore.
     #[inline]
-    pub(super) const fn may_refuse(&self) -> bool {
-        self.is_guarded() || matches!(self.server, ServerState::Unavailable(_))
+    pub(crate) const fn may_refuse(&self) -> bool {
+        self.is_guarded() || matches!(self.run, RunState::Unavailable(_))
     }
 
     /// Returns why a request must not be written.
-    pub(super) fn refusal(&self, request: &Request) -> Option<Fault> {
-        let cause = match &self.server {
+    pub(crate) fn refusal(&self, request: &Request) -> Option<Fault> {
+        let cause = match &self.run {
             // An extension could find its key missing before its lease has heard of the restart.
-            ServerState::Unavailable(cause) if request.extends_lease() => cause.clone(),
+            RunState::Unavailable(cause) if request.extends_lease() => cause.clone(),
             _ if !request.needs_open_server() => return None,
-            ServerState::Unavailable(cause) => cause.clone(),
+            RunState::Unavailable(cause) => cause.clone(),
             _ if self.is_guarded() => Problem::Starting.cause(),
             _ => return None,
         };
@@ -260,12 +233,13 @@ impl<S> RestartState<S> {
     }
 
     /// Returns whether a key that is restored now can get its proof.
-    pub(super) fn may_restore(&self, now: Instant) -> bool {
+    pub(crate) fn may_restore(&self, now: Instant) -> bool {
         self.is_guarded() && self.guard.may_restore(now)
     }
 
     /// Turns the yes to a restore into a no, unless it has proof. `is_marked` was read behind it.
-    pub(super) fn judge_restore(
+    #[cold]
+    pub(crate) fn judge_restore(
         &mut self,
         now: Instant,
         ended: EndedTry<S>,
@@ -290,7 +264,8 @@ impl<S> RestartState<S> {
     }
 
     /// Replies no to a restore that cannot get its proof, and is therefore not sent.
-    pub(super) fn refuse_restore(&mut self, entry: Entry<S>, out: &mut Outbox<S>) {
+    #[cold]
+    pub(crate) fn refuse_restore(&mut self, entry: Entry<S>, out: &mut Outbox<S>) {
         if let Some(count) = &mut self.restores {
             count.not_restored += 1;
         }
@@ -301,7 +276,7 @@ impl<S> RestartState<S> {
 /// Parked requests.
 impl<S> RestartState<S> {
     /// Keeps a request until its event, or replies if that has happened.
-    pub(super) fn park(&mut self, entry: Entry<S>, has_connection: bool, out: &mut Outbox<S>) {
+    pub(crate) fn park(&mut self, entry: Entry<S>, has_connection: bool, out: &mut Outbox<S>) {
         if entry.request.kind == RequestKind::GuardEnd {
             // Without a connection, nothing would end the guard.
             if self.is_guarded() && has_connection {
@@ -325,20 +300,20 @@ impl<S> RestartState<S> {
         }
     }
 
-    pub(super) fn cancel(&mut self, id: RequestId) -> Option<S> {
+    pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
         let watch = self.watches.remove(&id);
         watch.or_else(|| self.waiting_calls.remove(&id))?.sink
     }
 
     /// Lets the calls go on that wait for the end of the guard.
-    pub(super) fn wake_calls(&mut self, out: &mut Outbox<S>) {
+    pub(crate) fn wake_calls(&mut self, out: &mut Outbox<S>) {
         for call in mem::take(&mut self.waiting_calls).into_values() {
             out.deliver(call.end_try(Ok(Reply::Ok)));
         }
     }
 
     /// Ends all parked requests, because the node stops.
-    pub(super) fn stop(&mut self, cause: &Cause, out: &mut Outbox<S>) {
+    pub(crate) fn stop(&mut self, cause: &Cause, out: &mut Outbox<S>) {
         self.wake_calls(out);
         for watch in mem::take(&mut self.watches).into_values() {
             out.give_up(watch, cause.clone());
@@ -346,18 +321,18 @@ impl<S> RestartState<S> {
     }
 
     /// Returns whether held leases depend on it that a restart is noticed.
-    pub(super) fn has_watches(&self) -> bool {
-        !self.watches.is_empty() && !matches!(self.server, ServerState::Unsupported)
+    pub(crate) fn has_watches(&self) -> bool {
+        !self.watches.is_empty() && !matches!(self.run, RunState::Unsupported)
     }
 
     /// Returns when the server needs a probe, unless it replies to another request before.
-    pub(super) fn next_probe(&self) -> Option<Instant> {
+    pub(crate) fn next_probe(&self) -> Option<Instant> {
         let at = self.contact_at.saturating_add(PROBE_INTERVAL);
         self.has_watches().then_some(at)
     }
 
     /// Returns a probe, if one is due.
-    pub(super) fn poll_probe(&mut self, now: Instant) -> Option<Request> {
+    pub(crate) fn poll_probe(&mut self, now: Instant) -> Option<Request> {
         if now < self.next_probe()? {
             return None;
         }
@@ -374,6 +349,9 @@ impl<S> RestartState<S> {
 
 /// The pause between two queries during the guard, and while the server is loading its data.
 const QUERY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The pause between two queries for the age of a server that has not told it.
+const AGE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// For how long the server of a held lease may be quiet. The guard leaves time for that, a probe
 /// without a reply, a dial and two round trips.

@@ -1,21 +1,28 @@
 //! Applies the last view of the sentinels to the replies and connections of one node.
 
+mod coverage;
+mod deferred_reply;
+mod evidence;
+
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::Instant;
 
+use self::coverage::WaitPermission;
+use self::deferred_reply::DeferredReply;
+pub(super) use self::evidence::ConfirmationScope;
+use self::evidence::{DeferredReview, Evidence};
 use super::connections::set::ConnectionSet;
 use super::outbox::{Outbox, Output};
 use super::pipeline::{
-    BatchId, EndedTry, Entry, MAX_BATCH, Pipeline, ReplicaConfirmation, Supervisor,
+    BatchId, EndedTry, Entry, MAX_BATCH, Pipeline, PromotionOrder, ReplicaConfirmation, Supervisor,
 };
 use super::requests::repeated_releases::PendingReleases;
 use super::requests::waiting::WaitingRequests;
-use crate::redis::sentinel::{
-    ConfirmationScope, DeferredReply, DeferredReview, Evidence, FailoverState, Verdict, View,
-    ViewChange, WaitPermission,
-};
+use crate::redis::sentinel::rules::KnownReplicas;
+use crate::redis::sentinel::{FailoverState, Verdict, View, ViewChange};
 use crate::request::{NodeState, RequestId};
 
 /// What the machine of a node with sentinels knows beyond that of another server.
@@ -52,7 +59,10 @@ impl<S> SentinelState<S> {
 
     /// Returns who says which replica would be promoted first.
     pub(super) fn supervisor(&self) -> Supervisor<'_> {
-        self.failover.view().replicas.supervisor()
+        match &self.failover.view().replicas {
+            KnownReplicas::Forbidden => Supervisor::Unknown,
+            replicas => Supervisor::Sentinels(replicas),
+        }
     }
 
     /// Returns whether a failover has been under way, or may have been, within the last `span`.
@@ -219,5 +229,18 @@ impl<S> SentinelState<S> {
             WaitPermission::Restored => out.push(Output::WaitAccepted),
             WaitPermission::Unchanged => {}
         }
+    }
+}
+
+impl PromotionOrder for KnownReplicas {
+    fn rank(&self, address: &Arc<str>) -> Option<u32> {
+        match self {
+            Self::Listed(candidates) => candidates.rank(address),
+            Self::Unknown | Self::Forbidden => Some(0),
+        }
+    }
+
+    fn are_all_first(&self) -> bool {
+        matches!(self, Self::Listed(candidates) if candidates.are_all_first())
     }
 }

@@ -701,7 +701,8 @@ fn wait_is_long_enough_for_a_distant_replica_and_ends_before_its_call() {
         let mut entry = Entry::new(RequestId(1), set(1, deadline), Some(()));
         entry.reply_timeout = Duration::from_millis(reply_timeout);
 
-        let timeout = wait_timeout(NOW, Duration::from_millis(30), iter::once(&entry));
+        let timeout =
+            wait_timeout::for_sentinel(NOW, Duration::from_millis(30), iter::once(&entry));
         assert_eq!(
             timeout,
             Some(Duration::from_millis(expected)),

@@ -13,10 +13,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{Cause, CauseKind, ErrorClass, Instant, Reply, ServerError};
+use redlock_core::{Cause, CauseKind, Instant, Reply};
 
-use super::query::{Query, QueryReply, Topics, Wait};
+use super::wait_timeout;
 use crate::redis::codec::{OnlineReplica, Replication};
+use crate::redis::rules::pipeline::query::{Query, QueryReply, Topics, Wait};
 
 /// What one connection knows of the replicas of its server.
 pub(crate) struct ReplicaWatch {
@@ -42,11 +43,9 @@ pub(crate) struct ReplicaHistory {
 }
 
 enum State {
-    /// No successor is known, or all are ruled out.
+    /// No successor is known, all are ruled out, or the server refuses `WAIT`.
     Alone,
     Confirming(Successors),
-    /// The user may not send `WAIT`, or the server lacks it.
-    WaitRefused,
 }
 
 /// The replicas of which one must confirm.
@@ -103,7 +102,7 @@ pub(crate) enum ReplicaEvent {
 
 /// Queries.
 impl ReplicaWatch {
-    pub(super) fn new(list: Topics) -> Self {
+    pub(crate) fn new(list: Topics) -> Self {
         Self {
             state: State::Alone,
             list,
@@ -113,7 +112,7 @@ impl ReplicaWatch {
         }
     }
 
-    pub(super) fn continue_from(&mut self, history: ReplicaHistory) {
+    pub(crate) fn continue_from(&mut self, history: ReplicaHistory) {
         self.history = history;
     }
 
@@ -122,13 +121,13 @@ impl ReplicaWatch {
     }
 
     #[inline]
-    pub(super) const fn is_confirming(&self) -> bool {
+    pub(crate) const fn is_confirming(&self) -> bool {
         matches!(self.state, State::Confirming(_))
     }
 
     /// Returns whether the writes of this batch lack a confirmation that they need.
     #[inline]
-    pub(super) const fn is_unconfirmed(&self, batch: u64) -> bool {
+    pub(crate) const fn is_unconfirmed(&self, batch: u64) -> bool {
         self.is_confirming() && batch > self.settled_batch
     }
 
@@ -138,7 +137,7 @@ impl ReplicaWatch {
 
     /// Adds what a batch with writes needs to its query. `time_left` is the least of its requests.
     /// Without `may_block`, a `WAIT` follows only after the reply.
-    pub(super) fn ask_behind_writes(
+    pub(crate) fn ask_behind_writes(
         &self,
         time_left: Duration,
         may_block: bool,
@@ -159,7 +158,7 @@ impl ReplicaWatch {
 
     /// Adds what deferred writes need to a query. `has_offset` says whether a list has followed the
     /// oldest of them.
-    pub(super) fn ask_for_deferred(
+    pub(crate) fn ask_for_deferred(
         &self,
         time_left: Duration,
         has_offset: bool,
@@ -178,29 +177,26 @@ impl ReplicaWatch {
     }
 
     fn wait(&self, successors: &Successors, time_left: Duration) -> Wait {
-        // If the replica is gone, the reply and then a list must come while the caller waits.
-        let round_trips = 2 * self.round_trip.unwrap_or_default();
-        let available = time_left.saturating_sub(SERVER_TIMER_INTERVAL + round_trips + MARGIN);
-        let (shortest, longest) = if successors.are_late {
-            (LATE_WAIT, LATE_WAIT)
+        let timeout = if successors.are_late {
+            wait_timeout::FOR_LATE_SUCCESSOR
         } else {
-            (MIN_WAIT, MAX_WAIT)
+            wait_timeout::for_successor(time_left, self.round_trip.unwrap_or_default())
         };
 
         Wait {
             replicas: successors.awaited,
-            timeout: available.clamp(shortest, longest),
+            timeout,
         }
     }
 
     /// Says which replicas have not confirmed a write.
-    pub(super) fn explain(&self) -> String {
+    pub(crate) fn explain(&self) -> String {
         match &self.state {
             State::Confirming(successors) => {
                 let addresses = successors.addresses.join(" or ");
                 format!("no confirmation in time from replica {addresses}")
             }
-            State::Alone | State::WaitRefused => "no confirmation in time".to_owned(),
+            State::Alone => "no confirmation in time".to_owned(),
         }
     }
 }
@@ -208,7 +204,7 @@ impl ReplicaWatch {
 /// Replies.
 impl ReplicaWatch {
     /// Takes the reply to the query at the end of this batch, which has taken the time `took`.
-    pub(super) fn on_reply(
+    pub(crate) fn on_reply(
         &mut self,
         now: Instant,
         (batch, took): (u64, Duration),
@@ -217,18 +213,20 @@ impl ReplicaWatch {
     ) -> Findings {
         self.round_trip = Some(self.round_trip.map_or(took, |least| least.min(took)));
 
-        if matches!(self.state, State::WaitRefused) {
-            return Findings::default();
+        if let Some(cause) = reply.server.wait.refusal() {
+            return self.on_wait_refused(cause);
         }
         if let Some(Reply::Error(error)) = &reply.wait {
-            return self.on_wait_error(error);
+            let code = error.code();
+            let message = error.message();
+            return Findings::failure(&format!("WAIT has failed: {code} {message}"));
         }
 
         match &reply.server.replication {
             Some(list) if list.is_primary => self.on_list(now, batch, list, reply, supervisor),
             // Its writes are lost when it synchronizes with the new primary.
             Some(_) => Findings::failure("the server is not a primary any more"),
-            None if reply.server.refusal.is_some() && self.list != Topics::ROLE => {
+            None if reply.server.info.refusal().is_some() && self.list != Topics::ROLE => {
                 self.state = State::Alone;
                 Findings::default()
             }
@@ -238,35 +236,24 @@ impl ReplicaWatch {
     }
 
     /// Notes that a write which was sent at this time is deferred.
-    pub(super) fn on_deferred(&mut self, written_at: Instant) {
+    pub(crate) fn on_deferred(&mut self, written_at: Instant) {
         self.history.waiting_since.get_or_insert(written_at);
     }
 
     /// Notes that a successor has reached the offset of a write after this time.
-    pub(super) fn on_reached(&mut self, after: Duration) {
+    pub(crate) fn on_reached(&mut self, after: Duration) {
         self.history.waiting_since = None;
 
         if let State::Confirming(successors) = &mut self.state {
-            successors.are_late = after > MAX_WAIT;
+            successors.are_late = after > wait_timeout::MAX_FOR_SUCCESSOR;
         }
     }
 
-    fn on_wait_error(&mut self, error: &ServerError) -> Findings {
-        // Services word their refusals as they like. A replica says "WAIT cannot be used with
-        // replica instances".
-        let class = ErrorClass::of(error.code());
-        let is_refusal = matches!(class, ErrorClass::Forbidden | ErrorClass::Generic)
-            && !error.message().contains(" instances");
-        if !is_refusal {
-            let code = error.code();
-            let message = error.message();
-            return Findings::failure(&format!("WAIT has failed: {code} {message}"));
-        }
-
+    fn on_wait_refused(&mut self, cause: &Cause) -> Findings {
         let has_replicas = self.is_confirming();
-        self.state = State::WaitRefused;
+        self.state = State::Alone;
         Findings {
-            event: has_replicas.then(|| ReplicaEvent::WaitRefused(error.to_cause())),
+            event: has_replicas.then(|| ReplicaEvent::WaitRefused(cause.clone())),
             ..Findings::default()
         }
     }
@@ -294,52 +281,34 @@ impl ReplicaWatch {
         supervisor: Supervisor<'_>,
     ) -> Findings {
         let first = successors_in(list, supervisor);
-        let is_successor =
-            |replica: &&OnlineReplica| first.iter().any(|it| it.address == replica.address);
         let reached = first.first().map_or(0, |replica| replica.offset);
-
-        // Offsets only grow, so the replicas that `WAIT` has counted are those with the highest.
-        let counted = list.online.iter().take(reply.confirming());
-        let counted_others = counted.clone().filter(|it| !is_successor(it)).count();
-        let is_confirmed =
-            counted.count() > counted_others || (!first.is_empty() && reached >= list.offset);
+        let silence = first.iter().map(|it| it.silence).min().unwrap_or_default();
 
         let was_ruled_out = self.history.is_ruled_out;
         self.history.on_list(list, reached);
-
-        let silence = first.iter().map(|it| it.silence).min().unwrap_or_default();
-        let is_ruled_out = first.is_empty() || self.history.rules_out(now, silence, supervisor);
-        if is_ruled_out {
+        if first.is_empty() || self.history.rules_out(now, silence, supervisor) {
             return self.go_on_alone(list, was_ruled_out);
         }
 
-        // A `WAIT` that has ended early has counted other replicas, and says nothing of a successor.
-        let has_timed_out = reply
-            .asked
-            .wait()
-            .is_some_and(|wait| reply.confirming() < wait.replicas);
-        let is_counted = reply.confirming() > counted_others;
-        let are_late = !is_counted && (self.are_late() || has_timed_out || silence >= MISSED_ACK);
-
-        let awaited = match &self.state {
-            State::Confirming(successors) if reply.wait.is_none() => successors.awaited,
-            _ => {
-                reply
-                    .confirming()
-                    .saturating_sub(first.len())
-                    .max(counted_others)
-                    + 1
-            }
-        };
+        let count = WaitCount::new(reply, list, &first);
         let may_have_others =
             matches!(supervisor, Supervisor::Sentinels(order) if !order.are_all_first());
+        let others = list.online.len() - first.len();
+
+        // A `WAIT` that has ended early has counted other replicas, and says nothing of a successor.
+        let seem_late = self.are_late() || count.has_timed_out || silence >= MISSED_ACK;
+        let awaited = match &self.state {
+            State::Confirming(successors) if reply.wait.is_none() => successors.awaited,
+            _ => count.quick_others + 1,
+        };
         self.state = State::Confirming(Successors {
             addresses: first.iter().map(|it| Arc::clone(&it.address)).collect(),
-            awaited: awaited.min(list.online.len() - first.len() + 1),
-            needs_list: may_have_others || first.len() < list.online.len(),
-            are_late,
+            awaited: awaited.min(others + 1),
+            needs_list: may_have_others || others > 0,
+            are_late: seem_late && !count.exceeds_others,
         });
 
+        let is_confirmed = count.has_successor || reached >= list.offset;
         if is_confirmed {
             self.settle(batch);
         }
@@ -375,7 +344,7 @@ impl ReplicaWatch {
 
 impl ReplicaHistory {
     /// Returns whether replicas are online, and writes go on without them.
-    pub(super) const fn is_ruled_out(&self) -> bool {
+    pub(crate) const fn is_ruled_out(&self) -> bool {
         self.is_ruled_out
     }
 
@@ -406,6 +375,41 @@ impl ReplicaHistory {
             Supervisor::Cluster { has_ruled_out } => self.is_ruled_out || has_ruled_out,
             // A replica that the sentinels rule out is no successor.
             Supervisor::Sentinels(_) => false,
+        }
+    }
+}
+
+/// What the number in the reply to a `WAIT` says, together with the list behind it.
+struct WaitCount {
+    has_timed_out: bool,
+    /// A listed successor is among the replicas that have confirmed.
+    has_successor: bool,
+    /// More replicas have confirmed than the listed ones that are no successors.
+    exceeds_others: bool,
+    /// How many replicas that are no successors have confirmed. The next `WAIT` waits for one more,
+    /// or these would end it before a successor has replied.
+    quick_others: usize,
+}
+
+impl WaitCount {
+    fn new(reply: &QueryReply, list: &Replication, successors: &[&OnlineReplica]) -> Self {
+        let confirming = reply.confirming();
+        let is_successor =
+            |replica: &&OnlineReplica| successors.iter().any(|it| it.address == replica.address);
+
+        // Offsets only grow, so the replicas that `WAIT` has counted are those with the highest.
+        let counted = list.online.iter().take(confirming);
+        let listed_others = counted.clone().filter(|it| !is_successor(it)).count();
+        let beyond_successors = confirming.saturating_sub(successors.len());
+
+        Self {
+            has_timed_out: reply
+                .asked
+                .wait()
+                .is_some_and(|it| confirming < it.replicas),
+            has_successor: counted.count() > listed_others,
+            exceeds_others: confirming > listed_others,
+            quick_others: listed_others.max(beyond_successors),
         }
     }
 }
@@ -443,20 +447,6 @@ const MAX_SILENCE: Duration = Duration::from_secs(7);
 /// A replica that works acknowledges each second.
 const MISSED_ACK: Duration = Duration::from_secs(2);
 
-/// The longest timeout of a `WAIT`: the round trip to a replica on another continent.
-const MAX_WAIT: Duration = Duration::from_millis(300);
-
-/// The timeout while the successors are late. With less, the queries of a fleet would load the server.
-const LATE_WAIT: Duration = Duration::from_millis(50);
-
-const MIN_WAIT: Duration = Duration::from_millis(10);
-
-/// How often an idle server checks the timeout of a `WAIT`.
-const SERVER_TIMER_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The part of a call's time that no `WAIT` may use.
-const MARGIN: Duration = Duration::from_millis(100);
-
 #[cfg(test)]
-#[path = "replica_watch_tests.rs"]
+#[path = "watch_tests.rs"]
 mod tests;

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Fault, Instant, Problem};
 
-use super::entry::{EndedTry, Entry};
-use super::replica_watch::{Findings, ReplicaWatch};
+use super::watch::{Findings, ReplicaWatch};
+use crate::redis::rules::pipeline::entry::{EndedTry, Entry};
 use crate::request::{RequestId, Role};
 
 /// The deferred writes of one connection, oldest first.
-pub(super) struct UnconfirmedWrites<S> {
+pub(crate) struct UnconfirmedWrites<S> {
     writes: VecDeque<UnconfirmedWrite<S>>,
 }
 
@@ -30,13 +30,13 @@ pub(crate) struct SettledWrite<S> {
 }
 
 impl<S> UnconfirmedWrites<S> {
-    pub(super) const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self {
             writes: VecDeque::new(),
         }
     }
 
-    pub(super) fn push(
+    pub(crate) fn push(
         &mut self,
         now: Instant,
         batch: u64,
@@ -53,7 +53,7 @@ impl<S> UnconfirmedWrites<S> {
     }
 
     /// Takes out the writes that need no more confirmation, or cannot get it.
-    pub(super) fn take_settled(
+    pub(crate) fn take_settled(
         &mut self,
         now: Instant,
         watch: &mut ReplicaWatch,
@@ -89,7 +89,7 @@ impl<S> UnconfirmedWrites<S> {
     }
 
     /// Takes the sink out of a request that its caller does not wait for any more.
-    pub(super) fn cancel(&mut self, id: RequestId) -> Option<S> {
+    pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
         let mut writes = self
             .writes
             .iter_mut()
@@ -98,33 +98,33 @@ impl<S> UnconfirmedWrites<S> {
     }
 
     /// Ends all writes as if their replies had been lost.
-    pub(super) fn fail_all(self, cause: &Cause) -> impl Iterator<Item = EndedTry<S>> {
+    pub(crate) fn fail_all(self, cause: &Cause) -> impl Iterator<Item = EndedTry<S>> {
         self.writes
             .into_iter()
             .map(|write| write.fail(cause.clone()).ended)
     }
 
-    pub(super) fn entries(&self) -> impl Iterator<Item = &Entry<S>> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry<S>> {
         self.writes.iter().map(|write| write.ended.entry())
     }
 
     #[inline]
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.writes.len()
     }
 
     #[inline]
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.writes.is_empty()
     }
 
     /// Returns whether a list has followed the oldest write.
-    pub(super) fn has_offset(&self) -> bool {
+    pub(crate) fn has_offset(&self) -> bool {
         self.writes.front().is_some_and(|it| it.offset.is_some())
     }
 
     /// Returns when the next write fails.
-    pub(super) fn next_timeout(&self) -> Option<Instant> {
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
         self.writes.iter().map(|write| write.fails_at).min()
     }
 }

@@ -1,16 +1,19 @@
 //! Two replicas must confirm each write, unless a test says otherwise.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use redis::Value;
 use redlock_core::ServerError;
 
 use super::*;
 use crate::redis::codec::{self, Capabilities};
-use crate::redis::rules::pipeline::{CallResult, Mode, Pipeline, PipelineOptions, Wait};
+use crate::redis::rules::pipeline::{
+    CallResult, Mode, Pipeline, PipelineOptions, Wait, wait_timeout,
+};
 use crate::redis::rules::testing::{at, entry};
 use crate::redis::testing::{delayed_release, delete, extend, fenced, packed_words, set};
-use crate::request::{Description, SendOptions};
+use crate::request::{Description, Request, SendOptions};
 
 const REPLICAS: u32 = 2;
 
@@ -129,7 +132,7 @@ fn replicas_must_confirm_each_write_but_the_delete_of_a_lease() {
         ("read", Request::read("k".into(), at(900)), false),
     ] {
         let batch = [entry(1, request)];
-        let has_wait = wait_timeout(at(0), &batch, REPLICAS).is_some();
+        let has_wait = wait_timeout::for_required(at(0), &batch, REPLICAS).is_some();
         assert_eq!(has_wait, must_confirm, "{name}");
 
         let result = confirm(&batch[0], Reply::Int(1), Some(&too_few));
@@ -172,10 +175,10 @@ fn refusals_and_errors_need_no_confirmation() {
 #[test]
 fn batch_has_no_wait_without_replicas_or_without_a_caller() {
     let mut batch = [entry(1, set(1, 900))];
-    assert_eq!(wait_timeout(at(0), &batch, 0), None);
+    assert_eq!(wait_timeout::for_required(at(0), &batch, 0), None);
 
     batch[0].sink = None;
-    assert_eq!(wait_timeout(at(0), &batch, REPLICAS), None);
+    assert_eq!(wait_timeout::for_required(at(0), &batch, REPLICAS), None);
 }
 
 #[test]
@@ -185,7 +188,7 @@ fn wait_gets_a_third_of_the_most_time_that_a_write_has_left() {
         timing_out_at(700, extend(2, 900)),
         timing_out_at(900, delete(3, 900)),
     ];
-    let timeout = wait_timeout(at(100), &batch, REPLICAS);
+    let timeout = wait_timeout::for_required(at(100), &batch, REPLICAS);
     assert_eq!(timeout, Some(Duration::from_millis(200)));
 }
 

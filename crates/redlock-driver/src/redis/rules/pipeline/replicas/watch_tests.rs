@@ -1,5 +1,7 @@
 //! The primary has written up to the offset 100, unless a test says otherwise.
 
+use redlock_core::ServerError;
+
 use super::*;
 use crate::redis::codec::ServerState;
 use crate::redis::rules::testing::at;
@@ -38,6 +40,7 @@ fn list(replicas: &[(&str, u64, u64)]) -> Replication {
         is_primary: true,
         offset: 100,
         online: replicas.iter().map(replica).collect(),
+        syncing: Vec::new(),
     }
 }
 
@@ -69,9 +72,9 @@ impl Connection {
     ) -> Findings {
         let mut reply = QueryReply::missing(self.query());
         if reply.asked.wait().is_some() {
-            reply.wait = Some(wait);
+            reply.set_wait(Some(wait));
         }
-        // Without a question of its own, the list is that of a survey.
+        // Without a question of its own, the list is that of a periodic query.
         if reply.asked.asks(Topics::REPLICAS) || reply.asked.is_empty() {
             reply.server.replication = Some(list);
         }

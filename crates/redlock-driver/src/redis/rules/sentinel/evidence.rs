@@ -1,18 +1,12 @@
 //! Defers each reply of a primary until there is evidence that no planned failover loses it.
 //!
-//! A reply *counts* if the reports of all sentinels *cover* it (see [`coverage`]), or if all
+//! A reply *counts* if the reports of all sentinels *cover* it (see [`ReportCoverage`]), or if all
 //! *candidates*, the replicas that a sentinel could promote, confirm it. Other replicas are *left
 //! out*. Replicas are asked only while a sentinel is missing or late, by a *confirmation query*.
 //! At a periodic *review*, deferred replies near their deadline fail, and the node repeats the
 //! confirmation queries for the others.
 //!
 //! The times in this file decide when replicas are asked, and not whether a reply counts.
-
-mod coverage;
-mod deferred_reply;
-#[cfg(test)]
-mod tests;
-mod wait_timeout;
 
 use std::collections::VecDeque;
 use std::mem;
@@ -21,16 +15,13 @@ use std::time::Duration;
 
 use redlock_core::{Instant, Reply};
 
-use self::coverage::ReportCoverage;
-pub(crate) use self::coverage::WaitPermission;
-pub(crate) use self::deferred_reply::DeferredReply;
-use self::deferred_reply::ExpiredReply;
-use self::wait_timeout::wait_timeout;
-use super::View;
-use super::replicas::{Candidates, Write, WriteKind};
+use super::coverage::{ReportCoverage, WaitPermission};
+use super::deferred_reply::{DeferredReply, ExpiredReply};
 use crate::redis::rules::pipeline::{
-    BatchId, EndedTry, Entry, Liveness, Pipeline, ReplicaConfirmation, Wait,
+    BatchId, EndedTry, Entry, Liveness, Pipeline, ReplicaConfirmation, Wait, wait_timeout,
 };
+use crate::redis::sentinel::View;
+use crate::redis::sentinel::rules::replicas::{Candidates, Write, WriteKind};
 use crate::request::RequestId;
 
 /// The replies of a node that lack evidence, and the state of its confirmation queries.
@@ -231,11 +222,15 @@ impl<S> Evidence<S> {
             ConfirmationScope::All => {
                 let unanswered = connection.entries().chain(waiting);
                 let all = deferred.map(DeferredReply::entry).chain(unanswered);
-                wait_timeout(now, view.reply_time, all)?
+                wait_timeout::for_sentinel(now, view.reply_time, all)?
             }
             ConfirmationScope::NotAsked => {
                 let not_asked = deferred.filter(|it| !it.were_replicas_asked());
-                wait_timeout(now, view.reply_time, not_asked.map(DeferredReply::entry))?
+                wait_timeout::for_sentinel(
+                    now,
+                    view.reply_time,
+                    not_asked.map(DeferredReply::entry),
+                )?
             }
         };
 
@@ -469,3 +464,7 @@ const UNCONFIRMED_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long before its deadline a reply without evidence is failed.
 const EXPIRY_MARGIN: Duration = REVIEW_INTERVAL.saturating_mul(2);
+
+#[cfg(test)]
+#[path = "evidence_tests.rs"]
+mod tests;

@@ -3,11 +3,10 @@
 
 use std::sync::Arc;
 
-use redlock_core::{Cause, Reply};
+use redlock_core::Cause;
 
-use super::query::QueryReply;
-use crate::redis::codec::is_refusal;
-use crate::request::script_fault;
+use crate::redis::codec::Support;
+use crate::redis::rules::pipeline::query::QueryReply;
 
 /// The reply to a *confirmation query*: a `WAIT` and a `ROLE` that stand in for a sentinel.
 #[derive(Debug, Default)]
@@ -22,12 +21,10 @@ pub(crate) struct ReplicaConfirmation {
 
 impl ReplicaConfirmation {
     /// After an unexpected reply, no replica has confirmed.
-    pub(super) fn new(reply: &QueryReply) -> Self {
-        if let Some(Reply::Error(error)) = &reply.wait {
-            // `WAIT` is no script, but only the cause is used, and not whether it has run.
-            let cause = script_fault(error.clone()).cause().clone();
+    pub(crate) fn new(reply: &QueryReply) -> Self {
+        if reply.server.wait != Support::Works {
             return Self {
-                refusal: is_refusal(&cause).then_some(cause),
+                refusal: reply.server.wait.refusal().cloned(),
                 ..Self::default()
             };
         }

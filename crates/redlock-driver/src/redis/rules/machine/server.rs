@@ -1,0 +1,193 @@
+//! The steps that ask the server about itself, and pass its replies on to the protections.
+
+use std::time::Duration;
+
+use redlock_core::{Instant, Problem};
+
+use super::NodeMachine;
+use crate::redis::codec::{Greeting, ServerState, Support};
+use crate::redis::rules::kind::NodeKind;
+use crate::redis::rules::outbox::{Notice, Output};
+use crate::redis::rules::pipeline::{BatchId, Findings, QueryReply, Topics};
+use crate::redis::rules::server::dial_query::DialQuery;
+use crate::redis::rules::server::long_guard;
+use crate::request::{LoggedOnce, Request};
+
+/// The queries of a dial.
+impl<S> NodeMachine<S> {
+    /// Returns what a new connection asks its server before it is used, if anything.
+    pub(crate) fn dial_query(&self) -> Option<DialQuery> {
+        let has_guard = self.restarts.is_on();
+        let is_first = match self.server.state().info {
+            Support::Closes => return None,
+            Support::NotAsked => true,
+            Support::Works | Support::Failed | Support::Refused(_) => false,
+        };
+
+        // Without a guard, later connections ask behind their first write, which saves a round trip.
+        let is_needed = has_guard || (is_first && self.needs_info());
+        if !is_needed {
+            return None;
+        }
+
+        // A long guard cannot do without `INFO`, so its dial fails at a proxy that closes the connection.
+        let may_be_proxy = is_first && self.quarantine.is_none();
+        let is_shard = matches!(self.kind, NodeKind::Shard(_));
+        let key = self.restarts.any_key(self.waiting.entries().front());
+        Some(DialQuery::new(has_guard, key, is_shard, may_be_proxy))
+    }
+
+    /// Notes that the running dial has a connection, and asks the server about its run.
+    pub(crate) const fn on_querying(&mut self) {
+        self.dialer.on_querying();
+    }
+
+    /// Notes that the server has replied to a query that `took` so long, and that another one follows.
+    pub(crate) fn on_further_query(&mut self, now: Instant, took: Duration) {
+        let calls_wait_for_dial = self.dialer.is_querying() && self.connections.current().is_none();
+        if calls_wait_for_dial {
+            self.dialer.restart_timeout(now, &mut self.out);
+            self.repeat_delayed_calls(now, took);
+        }
+    }
+
+    /// Takes what the server of a new connection says about itself, before the first write.
+    pub(crate) fn on_greeting(&mut self, now: Instant, generation: u64, greeting: Greeting) {
+        let Greeting {
+            run,
+            server,
+            asked_at,
+            took,
+        } = greeting;
+        let is_in_use = self.is_in_use(generation);
+        if is_in_use {
+            self.update_long_guard(now, asked_at, &server);
+        }
+
+        let lists_replicas = server.replication.is_some();
+        let batch = BatchId {
+            generation,
+            number: 0,
+        };
+        let findings = self.on_query_reply(now, batch, took, QueryReply::of_dial(server));
+        self.log_replicas(findings.event);
+
+        if lists_replicas && let Some(connection) = self.connections.get_mut(generation) {
+            connection.on_asked_by_dial(now);
+        }
+
+        if !self.restarts.is_on() {
+            self.repeat_delayed_calls(now, took);
+        } else if is_in_use {
+            self.on_run(now, asked_at, run);
+        }
+    }
+
+    fn update_long_guard(&mut self, now: Instant, asked_at: Instant, server: &ServerState) {
+        let Some(quarantine) = &mut self.quarantine else {
+            return;
+        };
+        let observed = long_guard::observe(quarantine, asked_at, now, server);
+
+        let tracker = self.health.tracker();
+        tracker.set_quarantine(now, quarantine);
+        if let Err(reason) = observed {
+            let is_repetition = !tracker.mark_logged(LoggedOnce::NoAge);
+            self.out.push(Output::NoAge {
+                reason,
+                is_repetition,
+            });
+        } else {
+            tracker.forget_logged(LoggedOnce::NoAge);
+        }
+    }
+
+    /// Lets the calls begin again that have waited for a query that `took` so long, and lack the time
+    /// for their own round trip.
+    pub(super) fn repeat_delayed_calls(&mut self, now: Instant, took: Duration) {
+        let reply_at = now.saturating_add(took);
+        let is_delayed = |request: &Request| {
+            let is_last_attempt = request.further_timeouts == 0 && !request.is_repair;
+            // A slow query has used up the time in which a call would wait for a late reply.
+            let is_after_slow_query = took > SLOW_QUERY && !request.is_repair;
+
+            let lacks_time = request.deadline < reply_at;
+            let is_lost_acquire =
+                request.needs_open_server() && (is_last_attempt || is_after_slow_query);
+            lacks_time && (is_lost_acquire || request.is_plain_call())
+        };
+        self.fail_waiting(now, &Problem::SlowDial.cause(), is_delayed);
+    }
+}
+
+/// The queries behind requests.
+impl<S> NodeMachine<S> {
+    /// Takes the reply to the query at the end of a batch, before those to its requests.
+    #[inline(never)]
+    pub(super) fn on_query_reply(
+        &mut self,
+        now: Instant,
+        batch: BatchId,
+        took: Duration,
+        reply: QueryReply,
+    ) -> Findings {
+        let findings = self.watch_replicas(now, batch, took, &reply);
+
+        // A retired connection may lead to another server.
+        if !self.connections.is_current(batch.generation) {
+            return findings;
+        }
+
+        if reply.asked.asks(Topics::INFO | Topics::EVICTION)
+            && let Some(eviction) = &mut self.eviction
+        {
+            eviction.on_reply(now, &reply.server);
+        }
+
+        let may_change_queries =
+            reply.server.info != Support::NotAsked || reply.server.wait.refusal().is_some();
+        self.server.on_reply(now, reply.server);
+        if may_change_queries {
+            self.log_server_state();
+            self.pass_on_server_state();
+        }
+        findings
+    }
+
+    /// Tells the connections what they may ask the server, and whether it can evict keys.
+    pub(super) fn pass_on_server_state(&mut self) {
+        let info_from = if self.needs_info() {
+            self.server.info_from()
+        } else {
+            None
+        };
+        self.connections
+            .set_queries(info_from, self.server.wait_from(), self.can_evict());
+    }
+
+    const fn needs_info(&self) -> bool {
+        self.connections.follows_replicas() || self.eviction.is_some()
+    }
+
+    fn log_server_state(&mut self) {
+        if self.needs_info()
+            && let Some(cause) = self.server.state().info.refusal().cloned()
+        {
+            self.log_once(LoggedOnce::NoInfo, || Notice::NoInfo(cause));
+        }
+
+        if let Some(policy) = self.evictable_memory().map(|it| it.policy.clone()) {
+            self.log_once(LoggedOnce::CanEvict, || Notice::CanEvict(policy));
+        }
+    }
+
+    /// Logs a notice, unless this node or one of its queues has done that.
+    pub(super) fn log_once(&mut self, subject: LoggedOnce, notice: impl FnOnce() -> Notice) {
+        if self.health.tracker().mark_logged(subject) {
+            self.out.push(Output::Notice(notice()));
+        }
+    }
+}
+
+/// The default operation timeout.
+const SLOW_QUERY: Duration = Duration::from_millis(500);

@@ -1,0 +1,237 @@
+//! Decides what a dial asks its server, and what the replies say about the server's run.
+//!
+//! As a rule, `INFO` and the read of the mark take one round trip, and are enough.
+
+use std::mem;
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock_core::{Cause, ConnectStep, ErrorClass, Instant, Problem, Reply, RunReport};
+
+use crate::redis::codec::{Greeting, Mark, PackedPipeline, RunReply, ServerState, Support};
+
+/// The queries of one dial. Send its [`commands`](Self::commands), and pass on the result.
+pub(crate) struct DialQuery {
+    /// `None` without the short restart guard.
+    mark: Option<Mark>,
+    /// Any key that the user may access.
+    key: Option<Arc<str>>,
+    is_shard: bool,
+    on_close: OnClose,
+    step: Step,
+    server: ServerState,
+    asked_at: Instant,
+    took: Duration,
+}
+
+/// What follows the result of a query.
+pub(crate) enum NextQuery {
+    /// Send the next commands. The first round trip has taken this time.
+    Send(Duration),
+    /// Send them on a new connection. If there is none, the dial fails with this cause.
+    Reconnect(Cause),
+    Done(Greeting),
+}
+
+/// The query that is sent next, or has no reply yet.
+enum Step {
+    Info,
+    ReadMarkOfRun,
+    LeaveMark,
+    /// A shard refuses all commands with keys for the first 2 s of its run, which would use up the
+    /// guard.
+    TestCluster,
+    /// The peer has closed the connection with this cause, and gets a command that each proxy passes on.
+    TestPeer(Cause),
+}
+
+/// What it means if the peer closes the connection without a reason.
+///
+/// Some proxies do that at a command without a key. A server that has failed, or a load balancer
+/// without a back end, would not reply to a command with a key either.
+#[derive(Clone, Copy)]
+enum OnClose {
+    Fail,
+    TestPeer,
+    IsProxy,
+}
+
+impl DialQuery {
+    /// Makes the queries. `may_be_proxy` says that the peer has not replied to any yet.
+    pub(crate) fn new(
+        has_guard: bool,
+        key: Option<Arc<str>>,
+        is_shard: bool,
+        may_be_proxy: bool,
+    ) -> Self {
+        Self {
+            mark: has_guard.then(Mark::plain),
+            key,
+            is_shard,
+            on_close: if may_be_proxy {
+                OnClose::TestPeer
+            } else {
+                OnClose::Fail
+            },
+            step: Step::Info,
+            server: ServerState::default(),
+            asked_at: Instant::EPOCH,
+            took: Duration::ZERO,
+        }
+    }
+
+    /// Returns the commands of the next query, which is sent `now`.
+    pub(crate) fn commands(&mut self, now: Instant) -> PackedPipeline {
+        let mut out = PackedPipeline::with_capacity(2);
+        if matches!(self.step, Step::Info) {
+            self.asked_at = now;
+            out.push([&b"INFO"[..]], 0);
+        }
+
+        match (&self.step, &self.mark, &self.key) {
+            // It has a key and an argument, like each script of a lease.
+            (Step::TestPeer(_), _, Some(key)) => {
+                out.push([&b"EVAL"[..], b"return 0", b"1", key.as_bytes(), b"0"], 0);
+            }
+            (Step::TestPeer(_), _, None) => out.push([&b"PING"[..]], 0),
+            (Step::TestCluster, Some(mark), Some(key)) => mark.pack_read_with_key(key, &mut out),
+            (Step::LeaveMark, Some(mark), _) => mark.pack_leave(&mut out),
+            (_, Some(mark), _) => mark.pack_read(&mut out),
+            (_, None, _) => {}
+        }
+        out
+    }
+
+    /// Takes the replies to the last commands, or the error of a connection that has ended.
+    ///
+    /// # Errors
+    /// The cause, if the connection broke or the server takes no commands on it.
+    pub(crate) fn on_result(
+        &mut self,
+        now: Instant,
+        result: Result<Vec<Reply>, Cause>,
+    ) -> Result<NextQuery, Cause> {
+        let (step, replies) = match (mem::replace(&mut self.step, Step::Info), result) {
+            (Step::TestPeer(first_cause), Err(_)) => return Err(first_cause),
+            (_, Err(cause)) => return self.on_failure(cause),
+            (step, Ok(replies)) => (step, replies),
+        };
+
+        Ok(match (step, replies.last()) {
+            (Step::TestPeer(_), _) => self.ask(Step::Info),
+            (Step::Info, _) => return self.on_info(now, &replies),
+            (Step::ReadMarkOfRun, reply) => self.on_mark(reply.is_some_and(Mark::is_in)),
+            (Step::LeaveMark, _) => self.finish_with_run(true),
+            // The same code with another text says that only the slot of this key has no primary.
+            (Step::TestCluster, Some(Reply::Error(error)))
+                if error.code() == "CLUSTERDOWN" && error.message().contains("is down") =>
+            {
+                self.finish(RunReply::Unavailable(error.to_cause()))
+            }
+            (Step::TestCluster, _) => self.finish_with_run(false),
+        })
+    }
+
+    fn on_failure(&mut self, cause: Cause) -> Result<NextQuery, Cause> {
+        let has_no_reason = matches!(cause.problem(), Problem::Other | Problem::Reset);
+        let is_closed = cause.step() == Some(ConnectStep::Reply) && has_no_reason;
+        self.server = ServerState::default();
+        self.mark = self.mark.as_ref().map(|_| Mark::plain());
+
+        match self.on_close {
+            OnClose::TestPeer if is_closed => {
+                self.on_close = OnClose::IsProxy;
+                self.step = Step::TestPeer(cause.clone());
+                Ok(NextQuery::Reconnect(cause))
+            }
+            OnClose::IsProxy if is_closed => {
+                self.server.info = Support::Closes;
+                Ok(self.finish(RunReply::Unsupported))
+            }
+            _ => Err(cause),
+        }
+    }
+
+    /// Takes the replies to `INFO` and, with a guard, to the read of the plain mark.
+    fn on_info(&mut self, now: Instant, replies: &[Reply]) -> Result<NextQuery, Cause> {
+        self.took = now.saturating_since(self.asked_at);
+        let (Some(info), Some(last)) = (replies.first(), replies.last()) else {
+            return Ok(self.finish(RunReply::Unsupported));
+        };
+        self.server.add_info(info);
+
+        if let Reply::Error(error) = last
+            && !Mark::is_missing_in(last)
+        {
+            let run = judge_error(error.to_cause())?;
+            return Ok(self.finish(run));
+        }
+
+        // The mark of an earlier run may be in the snapshot, so only one counts that names this run.
+        if let Some(mark) = &mut self.mark
+            && self.server.run.as_ref().is_some_and(|it| it.saves_scripts)
+            && let Ok(run) = self.server.run_info()
+        {
+            *mark = Mark::of_run(&run.id);
+            return Ok(self.ask(Step::ReadMarkOfRun));
+        }
+        Ok(self.on_mark(Mark::is_in(last)))
+    }
+
+    fn on_mark(&mut self, is_marked: bool) -> NextQuery {
+        if is_marked || self.mark.is_none() {
+            return self.finish_with_run(is_marked);
+        }
+
+        // An old server needs no guard, so its first acquire must not be refused for lack of the mark.
+        if self.server.run_info().is_ok_and(|run| run.is_old()) {
+            self.ask(Step::LeaveMark)
+        } else if self.is_shard && self.key.is_some() {
+            self.ask(Step::TestCluster)
+        } else {
+            self.finish_with_run(false)
+        }
+    }
+
+    fn ask(&mut self, step: Step) -> NextQuery {
+        self.step = step;
+        NextQuery::Send(self.took)
+    }
+
+    fn finish_with_run(&mut self, is_marked: bool) -> NextQuery {
+        let Some(mark) = self.mark.take() else {
+            return self.finish(RunReply::Unsupported);
+        };
+
+        let report = RunReport {
+            asked_at: self.asked_at,
+            info: self.server.run_info().ok(),
+            is_marked,
+        };
+        self.finish(RunReply::Known(report, mark))
+    }
+
+    fn finish(&mut self, run: RunReply) -> NextQuery {
+        NextQuery::Done(Greeting {
+            run,
+            server: mem::take(&mut self.server),
+            asked_at: self.asked_at,
+            took: self.took,
+        })
+    }
+}
+
+/// Decides what an error in the reply to the first query means.
+fn judge_error(cause: Cause) -> Result<RunReply, Cause> {
+    match cause.code().map(ErrorClass::of) {
+        Some(ErrorClass::Unavailable) => Ok(RunReply::Unavailable(cause)),
+        // Only another connection can help.
+        Some(ErrorClass::NoLogin) => Err(cause),
+        _ if cause.problem() == Problem::MaxClients => Err(cause),
+        _ => Ok(RunReply::Unsupported),
+    }
+}
+
+#[cfg(test)]
+#[path = "dial_query_tests.rs"]
+mod tests;

@@ -1,0 +1,115 @@
+//! Keeps what a server has told about itself, and has the rules that follow from it.
+//!
+//! | module | what it decides |
+//! | --- | --- |
+//! | [`dial_query`] | what a dial asks the server |
+//! | [`restart`] | what a server that has just started is sent, and which leases hear of its restart |
+//! | [`long_guard`] | whether the server has run for long enough to vote |
+//! | [`eviction`] | whether the server is evicting keys, and grants nothing |
+
+pub(super) mod dial_query;
+pub(super) mod eviction;
+pub(super) mod long_guard;
+pub(super) mod restart;
+
+use std::time::Duration;
+
+use redlock_core::Instant;
+
+use crate::redis::codec::{ServerState, Support};
+
+/// The server of the current connection, and when a command that it has refused is sent again.
+#[derive(Default)]
+pub(super) struct KnownServer {
+    state: ServerState,
+    info_from: Instant,
+    wait_from: Instant,
+}
+
+impl KnownServer {
+    #[inline]
+    pub(super) const fn state(&self) -> &ServerState {
+        &self.state
+    }
+
+    /// Lets a new connection try each command, because a permission may have been granted.
+    pub(super) const fn on_dialled(&mut self) {
+        self.info_from = Instant::EPOCH;
+        self.wait_from = Instant::EPOCH;
+    }
+
+    /// Takes the reply to a query.
+    pub(super) fn on_reply(&mut self, now: Instant, reply: ServerState) {
+        let has_facts = reply.replication.is_some() || reply.memory.is_some();
+        let is_useless = reply.info == Support::Works && !has_facts;
+
+        if is_useless || reply.info.refusal().is_some() {
+            self.info_from = now.saturating_add(RETRY_INTERVAL);
+        }
+        if reply.wait.refusal().is_some() {
+            self.wait_from = now.saturating_add(RETRY_INTERVAL);
+        }
+        self.state.update(reply);
+    }
+
+    /// Returns from when `INFO` may follow requests. A dial must try it first, because some proxies
+    /// close the connection at it.
+    pub(super) const fn info_from(&self) -> Option<Instant> {
+        match self.state.info {
+            Support::NotAsked | Support::Closes => None,
+            Support::Works | Support::Failed | Support::Refused(_) => Some(self.info_from),
+        }
+    }
+
+    /// Returns from when writes may wait for a replica.
+    pub(super) const fn wait_from(&self) -> Instant {
+        self.wait_from
+    }
+}
+
+/// The pause after a refusal. Each one adds to the server's `ACL LOG`.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use redlock_core::{Reply, ServerError};
+
+    use super::*;
+    use crate::redis::rules::testing::{at, server_state};
+
+    fn refusal() -> Reply {
+        Reply::Error(ServerError::new("NOPERM", "no permissions"))
+    }
+
+    #[test]
+    fn info_follows_requests_only_after_a_reply_to_a_dial() {
+        let mut server = KnownServer::default();
+        assert_eq!(server.info_from(), None);
+
+        server.on_reply(at(5), server_state("role:master"));
+        assert_eq!(server.info_from(), Some(Instant::EPOCH));
+    }
+
+    #[test]
+    fn refused_commands_are_sent_again_after_a_minute_or_a_dial() {
+        let mut reply = ServerState::default();
+        reply.add_info(&refusal());
+        reply.wait = Support::of_wait(&refusal());
+
+        let mut server = KnownServer::default();
+        server.on_reply(at(5), reply);
+        assert_eq!(server.info_from(), Some(at(60_005)));
+        assert_eq!(server.wait_from(), at(60_005));
+
+        server.on_dialled();
+        assert_eq!(server.info_from(), Some(Instant::EPOCH));
+        assert_eq!(server.wait_from(), Instant::EPOCH);
+    }
+
+    #[test]
+    fn info_without_replicas_or_memory_is_asked_for_once_a_minute() {
+        let mut server = KnownServer::default();
+        server.on_reply(at(5), server_state("proxy_version:1"));
+        assert_eq!(server.info_from(), Some(at(60_005)));
+    }
+}

@@ -1,0 +1,113 @@
+//! Asks the server of a node about itself: in a dial, and then until the server grants leases.
+
+use std::sync::Arc;
+
+use redlock_core::Cause;
+
+use super::shared::Shared;
+use crate::redis::codec::{Greeting, Mark, PackedPipeline, Support};
+use crate::redis::connect::call;
+use crate::redis::rules::{DialQuery, GuardQuery, NextQuery};
+use crate::redis::socket::{Connect, Connection};
+use crate::runtime::timeout;
+
+/// Opens a connection with `open`, and makes the queries that the machine wants before its use.
+pub(super) async fn open_and_query<R: Connect, F>(
+    shared: &Shared<R>,
+    open: impl Fn() -> F,
+) -> Result<(R::Connection, Option<Greeting>), Cause>
+where
+    F: Future<Output = Result<R::Connection, Cause>>,
+{
+    let mut connection = open().await?;
+
+    let Some(mut query) = shared.lock().machine.dial_query() else {
+        return Ok((connection, None));
+    };
+    shared.lock().machine.on_querying();
+
+    loop {
+        match ask(shared, &connection, &mut query).await? {
+            Ok(greeting) if greeting.server.info == Support::Closes => {
+                return Ok((open().await?, Some(greeting)));
+            }
+            Ok(greeting) => return Ok((connection, Some(greeting))),
+            Err(cause) => connection = open().await.map_err(|_| cause)?,
+        }
+    }
+}
+
+/// Makes a query that the machine has asked for, and passes its result on.
+pub(super) async fn run<R: Connect>(
+    shared: Arc<Shared<R>>,
+    generation: u64,
+    connection: R::Connection,
+    planned: GuardQuery,
+) {
+    let runtime = &shared.runtime;
+    timeout::sleep_until(runtime, planned.at()).await;
+
+    let result = async {
+        let mut commands = PackedPipeline::default();
+        let is_marked = match &planned {
+            GuardQuery::Run(_) => return ask_again(&shared, generation, &connection).await,
+            GuardQuery::ReadMark(_, mark) => {
+                mark.pack_read(&mut commands);
+                let replies = call(&connection, commands).await?;
+                replies.first().is_some_and(Mark::is_in)
+            }
+            GuardQuery::LeaveMark(_, mark) => {
+                mark.pack_leave(&mut commands);
+                call(&connection, commands).await?;
+                true
+            }
+        };
+        shared.input(|machine, now| machine.on_mark(now, generation, is_marked));
+        Ok(())
+    };
+
+    let limit = shared.lock().machine.connect_timeout();
+    let deadline = runtime.now().saturating_add(limit);
+    match timeout::timeout_at(runtime, deadline, result).await {
+        Some(Ok(())) => {}
+        Some(Err(cause)) => {
+            shared.input(|machine, now| machine.on_guard_query_failed(now, generation, cause));
+        }
+        None => shared.input(|machine, now| machine.on_guard_query_late(now, generation)),
+    }
+}
+
+/// Repeats the queries of the dial, at a server that did not serve commands or tell its age.
+async fn ask_again<R: Connect>(
+    shared: &Shared<R>,
+    generation: u64,
+    connection: &impl Connection,
+) -> Result<(), Cause> {
+    let Some(mut query) = shared.lock().machine.dial_query() else {
+        return Ok(());
+    };
+
+    let greeting = ask(shared, connection, &mut query).await??;
+    shared.input(|machine, now| machine.on_greeting(now, generation, greeting));
+    Ok(())
+}
+
+/// Makes the queries that one connection can take. The inner error says that the next one needs
+/// another connection.
+async fn ask<R: Connect>(
+    shared: &Shared<R>,
+    connection: &impl Connection,
+    query: &mut DialQuery,
+) -> Result<Result<Greeting, Cause>, Cause> {
+    loop {
+        let result = call(connection, query.commands(shared.runtime.now())).await;
+
+        match query.on_result(shared.runtime.now(), result)? {
+            NextQuery::Send(took) => {
+                shared.input(|machine, now| machine.on_further_query(now, took))
+            }
+            NextQuery::Reconnect(cause) => return Ok(Err(cause)),
+            NextQuery::Done(greeting) => return Ok(Ok(greeting)),
+        }
+    }
+}
