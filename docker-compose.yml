@@ -5,22 +5,22 @@
 #   cargo xtask demo --node redis://127.0.0.1:6381 --node redis://127.0.0.1:6382 --node redis://127.0.0.1:6383
 #
 # In production the three belong on machines that fail independently: other hosts, other power, other disks.
-# They are primaries without replicas on purpose. Replication is asynchronous, so a replica that is promoted
-# may never have heard of a lock that its primary had already granted.
+# They need no replicas: while one of them is down, the other two are a majority.
 
 x-redis: &redis
-  image: redis:7.0
+  image: redis:8.12
   restart: unless-stopped
-  # Persistence decides what a restart does to the locks. These settings are for a new server: one that already has
-  # data would start empty with them. docs/operations.md has the steps for that.
+  # By default, clients protect their leases against a restart and against eviction. These settings also cover most
+  # cases in which that does not work: see "Limits of the guard" and "Eviction" in docs/operations.md. They are for a
+  # new server. One that already has data would start empty with them, and that page has the steps for it.
   #
-  # --appendonly yes          every write goes to a log, so that a restarted node remembers its locks
-  # --appendfsync always      and the log reaches the disk before the client gets its answer. With `everysec`
-  #                           a power cut can forget the last seconds of locks, and a crash of the process
-  #                           those that it held back while the disk was slow: clients then need a restart guard.
-  # --save ""                 no snapshots beside the log; they would add nothing here.
+  # --appendonly yes          A restarted server keeps its locks, also those that no holder sets again: the lock of a
+  #                           ticket, or of a holder that is cut off.
+  # --appendfsync always      Each write is on the disk before its reply. With `everysec`, a crash can lose the writes
+  #                           of the last 2 s.
+  # --save ""                 The AOF has all data, so snapshots are not needed.
   # --maxmemory-policy noeviction
-  #                           a lock that the server evicts under memory pressure is a lock given to two.
+  #                           The server never evicts a lock. Clients take no lease from a server that is evicting.
   command: >-
     redis-server
     --appendonly yes

@@ -8,7 +8,7 @@
 #   COPY --from=redlock /usr/local/bin/redlock /usr/local/bin/
 
 # Alpine has the CA certificates that rediss:// needs without --tls-ca.
-FROM alpine:3.22
+FROM alpine:3.25
 COPY bin /usr/local/bin
 COPY share/doc /usr/local/share/doc
 COPY share/licenses /usr/local/share/licenses
