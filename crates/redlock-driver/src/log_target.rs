@@ -21,5 +21,9 @@ pub(crate) const CLUSTER_QUERIES: &str = "redlock_driver::redis::cluster::monito
 pub(crate) const TRACKING: &str = "redlock_driver::redis::tracking::connection";
 pub(crate) const TRACKING_DIALS: &str = "redlock_driver::redis::tracking::dial";
 
+/// Names the field that marks an event of [`PROTECTION`] as caused by the configuration of a healthy
+/// server. Each new client logs such an event again. For the program, and not part of the API.
+pub const BY_CONFIGURATION: &str = "by_configuration";
+
 /// The targets whose news a listener and the health have too. For the program, and not part of the API.
 pub const TYPED_LOG_TARGETS: [&str; 4] = [LEASE, CERTIFICATES, CREDENTIALS, SENTINELS];
