@@ -1,9 +1,9 @@
-//! Prints the library's warnings about replicas and eviction, and with `--verbose` what it logs about
+//! Prints what the library logs about replicas and eviction, and with `--verbose` what it logs about
 //! its connections. Nothing else depends on the log.
 
 use std::fmt;
 
-use redlock_driver::{PROTECTION_LOG_TARGET, TYPED_LOG_TARGETS};
+use redlock_driver::{BY_CONFIGURATION_LOG_FIELD, PROTECTION_LOG_TARGET, TYPED_LOG_TARGETS};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber, subscriber};
@@ -20,12 +20,23 @@ struct LogPrinter(Reporter);
 impl Subscriber for LogPrinter {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let target = metadata.target();
-        if !self.0.is_verbose() {
-            return target == PROTECTION_LOG_TARGET && *metadata.level() <= Level::WARN;
+        if self.0.is_verbose() {
+            let is_wanted = metadata.is_event() && *metadata.level() <= Level::DEBUG;
+            let is_of_driver = target.starts_with("redlock_driver");
+            return is_wanted && is_of_driver && !TYPED_LOG_TARGETS.contains(&target);
+        }
+        if target != PROTECTION_LOG_TARGET {
+            return false;
         }
 
-        let is_wanted = metadata.is_event() && *metadata.level() <= Level::DEBUG;
-        is_wanted && target.starts_with("redlock_driver") && !TYPED_LOG_TARGETS.contains(&target)
+        // Each run logs the configuration of a server again, and cron would mail it each time.
+        let fields = metadata.fields();
+        let is_by_configuration = fields.field(BY_CONFIGURATION_LOG_FIELD).is_some();
+        if is_by_configuration {
+            return self.0.is_terminal();
+        }
+
+        *metadata.level() <= Level::WARN
     }
 
     /// Prints an event as `node: message: cause`, in whichever order its fields come.

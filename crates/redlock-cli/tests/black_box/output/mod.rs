@@ -6,3 +6,4 @@ mod manual;
 mod messages;
 mod pasted;
 mod secrets;
+mod server_configuration;
