@@ -11,6 +11,7 @@ use crate::cargo::{execute, output, workspace_root};
 use crate::servers::conda_install;
 use crate::{cleanup, dist};
 
+/// The version that is fetched from conda-forge.
 const LYCHEE_VERSION: &str = "0.23.0";
 
 /// Checks the links of all pages, the pages that the sources name, and the manual of the archive.
@@ -84,7 +85,6 @@ fn provide_lychee() -> Result<PathBuf, String> {
         return Ok("lychee".into());
     }
 
-    conda_install("lychee", LYCHEE_VERSION).map_err(|reason| {
-        format!("{reason}\nOr install it with: cargo install --locked lychee@{LYCHEE_VERSION}")
-    })
+    conda_install("lychee", LYCHEE_VERSION)
+        .map_err(|reason| format!("{reason}\nOr install it with: cargo install --locked lychee"))
 }
