@@ -56,12 +56,16 @@ pub(crate) fn deny(options: &[String]) -> Result<(), String> {
             |reason| format!("{reason}\nOr install it with: cargo install --locked cargo-deny");
         Command::new(conda_install("cargo-deny", "0.19.0").map_err(advice)?)
     };
-    execute(
-        command
-            .current_dir(workspace_root())
-            .args(["--workspace", "--locked", "check"])
-            .args(options),
-    )
+
+    // cargo-deny accepts `--offline` only before its subcommand.
+    let (global_options, check_options): (Vec<_>, Vec<_>) =
+        options.iter().partition(|option| *option == "--offline");
+    command.current_dir(workspace_root());
+    command
+        .args(["--workspace", "--locked"])
+        .args(global_options);
+    command.arg("check").args(check_options);
+    execute(&mut command)
 }
 
 const NO_DEV: &str = "--edges=no-dev";
