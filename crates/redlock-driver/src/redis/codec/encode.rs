@@ -1,6 +1,8 @@
 //! Encodes a request in a given syntax.
 
-use super::packed::{Decimal, PackedPipeline};
+use std::fmt::NumBuffer;
+
+use super::packed::PackedPipeline;
 use crate::request::{Description, Request, Syntax};
 
 /// Appends a request in one of the syntaxes of its description.
@@ -8,12 +10,15 @@ pub(crate) fn encode(request: &Request, syntax: Syntax, out: &mut PackedPipeline
     let key = request.key.as_bytes();
     let token = request.value();
     let token = token.as_ref().map(|token| token.as_bytes());
-    let ttl = request.ttl.map(|ttl| Decimal::of(ttl.as_millis()));
+    let mut ttl_digits = NumBuffer::new();
+    let ttl = request
+        .ttl
+        .map(|ttl| decimal(ttl.as_millis(), &mut ttl_digits));
     let replacement = request.replacement();
     let replacement = replacement.as_ref().map(|token| token.as_bytes());
 
     // The 0 says that no further words follow those in the array.
-    match (syntax, token, ttl.as_deref()) {
+    match (syntax, token, ttl) {
         (Syntax::SetNx, Some(token), Some(ttl)) => {
             out.push([b"SET", key, token, b"NX", b"PX", ttl], 0);
         }
@@ -62,11 +67,12 @@ fn encode_script(
     let fence_key = details.and_then(|details| details.fence.as_ref());
 
     let proposal = details.and_then(|details| details.extras.proposal);
-    let proposal = proposal.map(Decimal::of);
+    let mut proposal_digits = NumBuffer::new();
+    let proposal = proposal.map(|number| decimal(number, &mut proposal_digits));
     let ticket = request.ticket().map(|token| token.to_hex());
     let ticket = ticket.as_ref().map(|token| token.as_bytes());
     let other_token = words.replacement.or(ticket);
-    let of_lease = [words.token, words.ttl, proposal.as_deref(), other_token];
+    let of_lease = [words.token, words.ttl, proposal, other_token];
     let further = request.arguments();
 
     let key_count = keys.len() + usize::from(fence_key.is_some());
@@ -115,7 +121,7 @@ pub(super) fn encode_joined<'a>(
             out.word(token.as_bytes());
         }
         if let Some(ttl) = request.ttl {
-            out.word(&Decimal::of(ttl.as_millis()));
+            out.word(decimal(ttl.as_millis(), &mut NumBuffer::new()));
         }
         for argument in request.arguments() {
             out.word(argument);
@@ -135,9 +141,15 @@ pub(crate) fn begin_script(
         _ => ("EVAL", description.script),
     };
 
-    let key_count = Decimal::of(keys as u64);
-    let first_words = [verb.as_bytes(), script.as_bytes(), &key_count];
+    let mut digits = NumBuffer::new();
+    let key_count = decimal(keys as u64, &mut digits);
+    let first_words = [verb.as_bytes(), script.as_bytes(), key_count];
     out.push(first_words, keys + arguments);
+}
+
+/// Writes a number into `digits`, and returns it as a word.
+fn decimal(number: u64, digits: &mut NumBuffer<u64>) -> &[u8] {
+    number.format_into(digits).as_bytes()
 }
 
 #[cfg(test)]

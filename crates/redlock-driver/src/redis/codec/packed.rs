@@ -3,7 +3,7 @@
 //! The `redis` crate's `Cmd` encodes them too. With it, 64 callers get 16 % fewer leases on one
 //! node and 5 % fewer on five. To measure that, use it in [`PackedPipeline::push`].
 
-use std::fmt;
+use std::fmt::{self, NumBuffer};
 
 use redis::RedisWrite as _;
 
@@ -18,7 +18,7 @@ fn head(bytes: &mut Vec<u8>, what: u8, number: usize) {
         }
         _ => {
             bytes.push(what);
-            bytes.extend_from_slice(&Decimal::of(number as u64));
+            bytes.extend_from_slice(number.format_into(&mut NumBuffer::new()).as_bytes());
             bytes.extend_from_slice(END);
         }
     }
@@ -145,39 +145,6 @@ fn take_head(rest: &mut &[u8]) -> Option<usize> {
     Some(number)
 }
 
-/// A number in decimal digits.
-pub(crate) struct Decimal {
-    digits: [u8; Self::MAX_DIGITS],
-    begin: usize,
-}
-
-impl Decimal {
-    /// As many as the largest number has.
-    const MAX_DIGITS: usize = 20;
-
-    pub(crate) fn of(mut number: u64) -> Self {
-        let mut digits = [b'0'; Self::MAX_DIGITS];
-        let mut begin = Self::MAX_DIGITS;
-        for (at, digit) in digits.iter_mut().enumerate().rev() {
-            *digit += (number % 10) as u8;
-            number /= 10;
-            begin = at;
-            if number == 0 {
-                break;
-            }
-        }
-        Self { digits, begin }
-    }
-}
-
-impl std::ops::Deref for Decimal {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        self.digits.get(self.begin..).unwrap_or_default()
-    }
-}
-
 const END: &[u8] = b"\r\n";
 
 #[cfg(test)]
@@ -212,12 +179,5 @@ mod tests {
         assert_eq!(batch.as_bytes(), pipeline.get_packed_pipeline());
         assert!(PackedPipeline::default().is_empty());
         assert!(PackedPipeline::default().to_pipeline().is_empty());
-    }
-
-    #[test]
-    fn decimal_digits_are_right() {
-        for number in [0, 1, 9, 10, 99, 100, 30_000, 1 << 53, u64::MAX] {
-            assert_eq!(*Decimal::of(number), *number.to_string().as_bytes());
-        }
     }
 }
