@@ -1,9 +1,9 @@
 //! Watches a key for a caller that waits for it.
 
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::ready;
 use futures_util::{StreamExt as _, stream};
 use redlock_driver::Stream;
 

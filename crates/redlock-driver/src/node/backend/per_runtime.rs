@@ -4,10 +4,11 @@
 //! end of that one would fail the requests of all, and while it is not driven no other would get a
 //! reply.
 
+use std::future::ready;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all, ready};
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use redlock_core::{Cause, Fault, Instant, Reply};
 

@@ -4,7 +4,6 @@ use std::assert_matches;
 use std::pin::pin;
 
 use futures_util::future::{join_all, select};
-use futures_util::task::noop_waker;
 use redlock_core::{CauseKind, Command, CommandId, Intent, NodeId, Token, Ttl};
 
 use super::*;
@@ -268,7 +267,7 @@ async fn future_can_move_to_another_task() {
     let mut sent = Box::pin(server.send(&runtime, &set(OURS)));
     assert!(
         sent.as_mut()
-            .poll(&mut Context::from_waker(&noop_waker()))
+            .poll(&mut Context::from_waker(Waker::noop()))
             .is_pending()
     );
     let (elapsed, sent) = match select(pin!(tokio::time::sleep(millis(10))), sent).await {

@@ -1,12 +1,13 @@
 //! Several resources: leases on all of them, and on one of them.
 
 use std::assert_matches;
+use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Waker};
 
-use futures_util::future::{join_all, pending};
+use futures_util::future::join_all;
 use redlock_driver::{Config, Error, Leases, Locks, LossReason, Manager, PartError};
 
 use crate::harness::{HANG_LIMIT, Primary, shared_primaries, unused_address};
