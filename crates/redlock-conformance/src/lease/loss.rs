@@ -4,6 +4,7 @@
 //! may be the cause.
 
 use std::future::pending;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -141,7 +142,9 @@ pub(super) async fn work_ends_with_it<R: Runtime>(runtime: R) -> Outcome {
     let lease = bench.lock().acquire().await.during("acquiring a lease")?;
 
     let stopped = Arc::new(AtomicBool::new(false));
-    let flag = SetOnDrop(Arc::clone(&stopped));
+    let flag = DropGuard::new(Arc::clone(&stopped), |stopped| {
+        stopped.store(true, Ordering::Release);
+    });
     let work = async move {
         let _flag = flag;
         pending::<()>().await;
@@ -159,12 +162,4 @@ pub(super) async fn work_ends_with_it<R: Runtime>(runtime: R) -> Outcome {
         stopped.load(Ordering::Acquire),
         format_args!("work was not dropped when its lease was lost"),
     )
-}
-
-struct SetOnDrop(Arc<AtomicBool>);
-
-impl Drop for SetOnDrop {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Release);
-    }
 }

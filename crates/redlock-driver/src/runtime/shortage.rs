@@ -1,13 +1,13 @@
 //! Runs blocking calls, and turns a lack of threads into an error. For the crates of this
 //! workspace, and not part of the API.
 
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{io, thread};
 
 use futures_channel::oneshot;
 use redlock_core::Problem;
 
-use super::sync::OnDrop;
 use crate::io_cause::io_error_with;
 
 /// Runs a blocking call on a new thread, from the first poll on. The call goes on if the future is
@@ -25,7 +25,7 @@ pub async fn on_thread<T: Send + 'static>(
     static THREADS: AtomicUsize = AtomicUsize::new(0);
 
     let other_threads = THREADS.fetch_add(1, Ordering::Relaxed);
-    let counted = OnDrop::new(|| {
+    let counted = DropGuard::new((), |()| {
         THREADS.fetch_sub(1, Ordering::Relaxed);
     });
     let no_thread = || io_error_with(Problem::NoThread.cause());

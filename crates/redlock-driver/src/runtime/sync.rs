@@ -1,5 +1,5 @@
-//! Helpers for shared state and tasks: a lock without poisoning, guards that act when they are
-//! dropped, and a cancel signal.
+//! Helpers for shared state and tasks: a lock without poisoning, a guard that wakes tasks, and
+//! a cancel signal.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
@@ -16,28 +16,6 @@ pub(crate) type Clock = Arc<dyn Fn() -> Instant + Send + Sync>;
 /// ever left half changed.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Calls a function when it is dropped.
-pub(crate) struct OnDrop<F: FnOnce()>(Option<F>);
-
-impl<F: FnOnce()> OnDrop<F> {
-    pub(crate) const fn new(clean_up: F) -> Self {
-        Self(Some(clean_up))
-    }
-
-    /// Drops the function without a call.
-    pub(crate) fn disarm(mut self) {
-        self.0 = None;
-    }
-}
-
-impl<F: FnOnce()> Drop for OnDrop<F> {
-    fn drop(&mut self) {
-        if let Some(clean_up) = self.0.take() {
-            clean_up();
-        }
-    }
 }
 
 /// Wakes tasks when it is dropped. Wakers run foreign code, so they are collected under a lock, and

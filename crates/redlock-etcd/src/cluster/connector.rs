@@ -1,6 +1,7 @@
 //! Opens a connection to a member, with the DNS look-ups of the driver.
 
 use std::io;
+use std::mem::DropGuard;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -36,9 +37,6 @@ struct Progress {
     /// A connection to this member has been open.
     has_connected: bool,
 }
-
-/// Ends the step that is under way when it is dropped, because a dial may be given up in any step.
-struct StepGuard<'a>(&'a Connector);
 
 impl Connector {
     pub(super) fn new(runtime: Tokio, endpoint: Endpoint, tls: Arc<Tls>) -> Self {
@@ -138,7 +136,8 @@ impl Connector {
     /// Looks up the host, and connects to one of its addresses. If these are from an earlier
     /// look-up, also returns why. Notes each step, for the errors of requests that time out.
     async fn connect_tcp(&self) -> Result<(TcpStream, Option<Cause>), Cause> {
-        let _step = StepGuard(self);
+        // A dial may be given up in any step.
+        let _end_step = DropGuard::new((), |()| self.progress().step = None);
         let late = |_| Problem::NoConnection.cause().waiting_for(self.step());
 
         self.progress().step = Some(ConnectStep::LookUp);
@@ -186,12 +185,6 @@ impl Connector {
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Drop for StepGuard<'_> {
-    fn drop(&mut self) {
-        self.0.progress().step = None;
     }
 }
 

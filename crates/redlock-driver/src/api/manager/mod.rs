@@ -5,6 +5,7 @@ mod constructors;
 mod for_cli;
 
 use std::fmt;
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::api::lock::acquire::Acquirer;
 use crate::api::locks::AnyLock;
 use crate::lease::{Context, Counters, Stats};
 use crate::node::{IntoNode, Node, store_of};
-use crate::runtime::{OnDrop, Runtime, fork, lock};
+use crate::runtime::{Runtime, fork, lock};
 use crate::wait::Lines;
 
 /// The connections to Redis, and the settings with which locks start.
@@ -402,8 +403,7 @@ impl<R: Runtime> Manager<R> {
 
         // The connections are closed when the task below ends, or is dropped.
         let own = Arc::clone(&self.inner.context);
-        let to_stop = contexts.clone();
-        let stop_all = OnDrop::new(move || {
+        let stop_all = DropGuard::new(contexts.clone(), move |to_stop| {
             close::give_up_releases(&own, &to_stop);
             for context in &to_stop {
                 stop(context);

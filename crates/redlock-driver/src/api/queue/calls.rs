@@ -12,10 +12,11 @@
 
 use std::any::Any;
 use std::collections::VecDeque;
+use std::fmt;
 use std::future::poll_fn;
+use std::mem::{self, DropGuard};
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
-use std::{fmt, mem};
 
 use futures_channel::oneshot;
 use futures_util::StreamExt as _;
@@ -27,7 +28,7 @@ use super::in_flight_rules::{LinkEstimate, Window};
 use super::script::ScriptCall;
 use super::send::{EndedBatch, send_batch};
 use crate::node::Node;
-use crate::runtime::{OnDrop, Runtime, fork, lock};
+use crate::runtime::{Runtime, fork, lock};
 
 /// The calls of one queue that are not sent yet.
 #[derive(Default)]
@@ -111,8 +112,9 @@ impl QueueCalls {
         // A runtime that stops drops the task. Removing the backlog then cancels its calls.
         let remove_backlog = {
             let calls = Arc::clone(self);
-            let backlog = Arc::clone(&backlog);
-            OnDrop::new(move || lock(&calls.0).remove(&backlog))
+            DropGuard::new(Arc::clone(&backlog), move |backlog| {
+                lock(&calls.0).remove(&backlog);
+            })
         };
 
         let calls = Arc::clone(self);

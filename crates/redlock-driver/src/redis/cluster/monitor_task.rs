@@ -10,6 +10,7 @@
 //! change of it shows that a request has come.
 
 use std::future::pending;
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,7 +25,7 @@ use super::shards::ShardHandle;
 use crate::log_target;
 use crate::redis::rules::{PrimaryStatus, RerouteScope, ShardHealth, TICK_INTERVAL};
 use crate::redis::socket::Connect;
-use crate::runtime::{OnDrop, fork, lock, timeout};
+use crate::runtime::{fork, lock, timeout};
 
 impl<R: Connect> ClusterConnection<R> {
     /// Starts the task, unless it runs.
@@ -40,9 +41,10 @@ impl<R: Connect> ClusterConnection<R> {
         }
 
         let this = Arc::clone(self);
-        let guarded = Arc::clone(self);
         // A runtime that stops drops the task. The next request starts another.
-        let running = OnDrop::new(move || guarded.has_monitor.store(false, Ordering::SeqCst));
+        let running = DropGuard::new(Arc::clone(self), |this| {
+            this.has_monitor.store(false, Ordering::SeqCst);
+        });
 
         let _ = fork::spawn(self.template.runtime(), async move {
             let last_seen_id = this.monitor().await;

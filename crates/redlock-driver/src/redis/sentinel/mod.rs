@@ -20,6 +20,7 @@ mod warnings;
 
 use std::any::Any;
 use std::fmt;
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ use super::connect::server::Server;
 use super::connect::url::{is_tls, node_name};
 use crate::redis::codec::is_refusal;
 use crate::redis::socket::{Connect, Connection as _};
-use crate::runtime::{OnDrop, Runtime, fork, lock, timeout};
+use crate::runtime::{Runtime, fork, lock, timeout};
 
 /// The addresses and settings of the sentinels of one primary.
 #[derive(Clone)]
@@ -147,8 +148,7 @@ impl Sentinels {
         let task_runtime = runtime.clone();
 
         // A runtime that stops drops the task, also before it has run.
-        let guarded_group = Arc::clone(&group);
-        let end_guard = OnDrop::new(move || guarded_group.end());
+        let end_guard = DropGuard::new(Arc::clone(&group), |group| group.end());
 
         let _ = fork::spawn(runtime, async move {
             task::follow(&task_runtime, &sentinels, &group).await;

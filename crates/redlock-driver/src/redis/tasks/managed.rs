@@ -1,5 +1,6 @@
 //! The handle of a node with an address.
 
+use std::mem::DropGuard;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -17,7 +18,7 @@ use crate::redis::socket::Connect;
 use crate::request::{
     HealthTracker, KeyWatch, OpenReleases, ReplySink, Request, RequestId, Role, SendOptions,
 };
-use crate::runtime::{OnDrop, lock, timeout};
+use crate::runtime::{lock, timeout};
 
 /// One Redis server, or the primary that sentinels name. It connects at the first request, and
 /// stays connected until it is closed, or dropped and has no pending releases. [`NodeMachine`] has
@@ -110,13 +111,13 @@ impl<R: Connect> ManagedConnection<R> {
             let progress = Progress::default();
             let last_dial = endpoint.last_query_dial();
             let steps = || progress.steps(runtime.now());
-            let dropped = OnDrop::new(|| last_dial.set(QueryDial::Unfinished(steps())));
+            let dropped = DropGuard::new((), |()| last_dial.set(QueryDial::Unfinished(steps())));
 
             let connect = |attempt| async move {
                 endpoint.connect(runtime, &attempt, Purpose::Requests).await
             };
             let connected = within(runtime, DIAL_TIMEOUT, &progress, connect).await;
-            dropped.disarm();
+            DropGuard::dismiss(dropped);
 
             // A failed dial is explained by its own cause.
             if connected.is_ok() {
@@ -238,9 +239,9 @@ pub(crate) async fn reply_to(
         .unwrap_or_default();
     let id = send(request, sink, options).map_err(|_| Fault::NotExecuted(no_runtime()))?;
 
-    let cancel = OnDrop::new(|| cancel(id));
+    let cancel = DropGuard::new(id, cancel);
     let reply = reply.await;
-    cancel.disarm();
+    DropGuard::dismiss(cancel);
 
     reply.unwrap_or_else(|_| Err(Fault::Unknown(no_runtime())))
 }

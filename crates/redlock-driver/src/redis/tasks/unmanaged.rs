@@ -1,6 +1,7 @@
 //! A node behind a connection that the user opens and keeps alive.
 
 use std::collections::VecDeque;
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
@@ -15,7 +16,7 @@ use crate::redis::rules::pipeline::{Batch, CallResult};
 use crate::redis::rules::{NodeMachine, UNMANAGED_TIMEOUT};
 use crate::redis::socket::Connection;
 use crate::request::{OpenReleases, Request, SendOptions};
-use crate::runtime::{AnyRuntime, OnDrop, Runtime as _, fork, lock, random_seed, timeout};
+use crate::runtime::{AnyRuntime, Runtime as _, fork, lock, random_seed, timeout};
 
 /// Runs a [`NodeMachine`] on a user's connection: a connection manager, a cluster's connection, or
 /// anything else that is a [`Connection`].
@@ -88,7 +89,9 @@ impl<C: Connection> UnmanagedConnection<C> {
     async fn execute(self: &Arc<Self>, mut batch: Option<Batch>) {
         while let Some(Batch { id, commands }) = batch {
             // If the caller drops this future, the machine must learn that no reply will come.
-            let abort = OnDrop::new(|| self.input(|machine, now| machine.on_aborted(now, id)));
+            let abort = DropGuard::new((), |()| {
+                self.input(|machine, now| machine.on_aborted(now, id));
+            });
 
             // A connection that fails at the first poll has not taken the commands.
             let mut call = pin!(self.connection.call_all(commands));
@@ -102,7 +105,7 @@ impl<C: Connection> UnmanagedConnection<C> {
                     at_once: false,
                 },
             };
-            abort.disarm();
+            DropGuard::dismiss(abort);
 
             batch = self.input(|machine, now| {
                 machine.on_replies(now, id, result);

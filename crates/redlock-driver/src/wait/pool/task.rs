@@ -4,6 +4,7 @@
 //! tries one resource after the other, and keeps the manager's place in the pool's line.
 
 use std::future::poll_fn;
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -21,7 +22,7 @@ use super::search_rules::Search;
 use super::shared::{PoolPhase, SharedSearch};
 use crate::node::Node;
 use crate::request::{KeyState, KeyWatch};
-use crate::runtime::{OnDrop, Runtime, timeout};
+use crate::runtime::{Runtime, timeout};
 use crate::wait::between_processes::line::Lines;
 use crate::wait::times::{BEHIND_POLL_INTERVAL, fallback_poll_interval, random_pause, retry_delay};
 
@@ -70,13 +71,11 @@ impl Pool {
         self: &Arc<Self>,
         runtime: R,
     ) -> impl Future<Output = ()> + use<R> {
-        let pool = Arc::clone(self);
-        let on_stop = OnDrop::new(move || pool.search.on_task_stopped());
+        let pool = DropGuard::new(Arc::clone(self), |pool| pool.search.on_task_stopped());
 
-        let pool = Arc::clone(self);
         async move {
             pool.run(&runtime).await;
-            on_stop.disarm();
+            DropGuard::dismiss(pool);
         }
     }
 

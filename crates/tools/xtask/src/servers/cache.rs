@@ -1,5 +1,6 @@
 //! Keeps fetched servers in a folder outside the workspace, which all checkouts share.
 
+use std::mem::DropGuard;
 use std::path::{Path, PathBuf};
 use std::{env, fs, path, process};
 
@@ -45,32 +46,26 @@ impl Cache {
         if folder.is_dir() {
             return Ok(folder);
         }
-        let partial = PartialFolder(self.root.join(format!(".{name}-{}", process::id())));
-        cleanup::remove_on_exit(&partial.0)
-            .and_then(|()| fs::create_dir_all(&partial.0))
+        let partial = self.root.join(format!(".{name}-{}", process::id()));
+        let partial = DropGuard::new(partial, |partial| {
+            // Fails if the folder is renamed. One that is left has a temporary name, and is not used.
+            let _ = fs::remove_dir_all(partial);
+        });
+        cleanup::remove_on_exit(&partial)
+            .and_then(|()| fs::create_dir_all(&*partial))
             .map_err(|error| {
                 format!(
                     "{}: {error}\n{VARIABLE} can name another folder to keep servers in",
-                    partial.0.display()
+                    partial.display()
                 )
             })?;
-        fill(&partial.0)?;
-        match fs::rename(&partial.0, &folder) {
+        fill(&partial)?;
+        match fs::rename(&*partial, &folder) {
             Ok(()) => Ok(folder),
             // Another process has filled the folder in the meantime.
             Err(_) if folder.is_dir() => Ok(folder),
             Err(error) => Err(format!("{}: {error}", folder.display())),
         }
-    }
-}
-
-/// A folder that is removed when this is dropped, unless it was renamed.
-struct PartialFolder(PathBuf);
-
-impl Drop for PartialFolder {
-    fn drop(&mut self) {
-        // A folder that is left has a temporary name, and is not used.
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 

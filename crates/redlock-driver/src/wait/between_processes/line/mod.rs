@@ -5,6 +5,7 @@ mod redis_place;
 
 use std::any::Any;
 use std::collections::BTreeMap;
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -20,7 +21,7 @@ pub(crate) use self::redis_place::wake_line;
 use crate::log_target;
 use crate::node::Node;
 use crate::redis::slot_rules::hash_slot;
-use crate::runtime::{OnDrop, Runtime, RuntimeId, fork, is_same, lock, timeout};
+use crate::runtime::{Runtime, RuntimeId, fork, is_same, lock, timeout};
 
 /// Chooses the node for each place of a manager, and runs a task for it.
 pub(crate) struct Lines {
@@ -112,8 +113,7 @@ impl Lines {
         pool_entry: Option<RuntimeId>,
     ) {
         let other_places = self.places.fetch_add(1, Ordering::AcqRel);
-        let lines = Arc::clone(self);
-        let counted = OnDrop::new(move || {
+        let counted = DropGuard::new(Arc::clone(self), |lines| {
             lines.places.fetch_sub(1, Ordering::AcqRel);
         });
         if other_places >= MAX_PLACES {
