@@ -27,11 +27,8 @@ fn failovers_of_a_frozen_sentinel_primary_leave_no_key() {
             .failover_timeout(2 * DETECTION)
             .start();
         repeat(rounds, |round| {
-            let load = Load::start(client(
-                &access,
-                &deployment.url(),
-                settings(round).replicas(1),
-            ));
+            // Without `replicas(n)`, clients have the default confirmation.
+            let load = Load::start(client(&access, &deployment.url(), settings(round)));
             let old = deployment.primary();
             load.with_failover(|| {
                 load.outage("a replica is promoted", || {
