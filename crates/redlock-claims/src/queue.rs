@@ -156,6 +156,11 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
         )
     }
 
+    fn probe(&self) -> ClaimCall {
+        let is_urgent = false;
+        ClaimCall::new(&scripts::PROBE, &[&self.keys.items], &[], is_urgent)
+    }
+
     /// Returns the call that completes the item of a token, or gives it back. Returns `None` if the
     /// token has certainly got no item.
     fn end(&self, token: Token) -> Option<(ClaimCall, PendingCall)> {

@@ -143,6 +143,13 @@ pub(crate) static CLAIM: LuaScript = script!(
 /// Sets the end of a claim, and replies 1, or 0 if the token has no item.
 pub(crate) static PROLONG: LuaScript = script!(Prolong, "lua/prolong.lua");
 
+/// Replies 1, or 0 if the token has no item. A worker sends it twice a second, so it lacks
+/// `common.lua`.
+pub(crate) static PROBE: LuaScript =
+    LuaScript::new(QueueScript::Probe, include_str!("lua/probe.lua"), |call| {
+        model::execute(QueueScript::Probe, call)
+    });
+
 /// Deletes the item of a claim, and replies 1, or 0 if the token has no item. An item that was
 /// updated meanwhile goes to the end of the queue.
 ///
@@ -206,11 +213,12 @@ pub(crate) static CLEAR: LuaScript = script!(
 .replicated();
 
 /// All scripts, for the tests of this workspace. Not part of the API.
-pub static SCRIPTS: [&LuaScript; 13] = [
+pub static SCRIPTS: [&LuaScript; 14] = [
     &ADD,
     &UPDATE,
     &CLAIM,
     &PROLONG,
+    &PROBE,
     &COMPLETE,
     &GIVE_BACK,
     &BACKLOG,

@@ -121,7 +121,7 @@ pub use memory::{MemoryScript, ModelCall};
 pub use quarantine::Quarantine;
 pub use quorum::quorum;
 #[doc(hidden)]
-pub use restart_guard::{RestartGuard, RunChange, RunInfo, RunReport};
+pub use restart_guard::{OtherHolders, RestartGuard, RunChange, RunInfo, RunReport};
 pub use settlement::{Settlement, SettlementStep};
 pub use spec::LeaseSpec;
 pub use text::printable;

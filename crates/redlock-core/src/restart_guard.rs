@@ -7,6 +7,7 @@
 use alloc::boxed::Box;
 use core::time::Duration;
 
+use crate::command::Reply;
 use crate::time::Instant;
 
 /// What one client knows of the start of one server.
@@ -16,6 +17,8 @@ use crate::time::Instant;
 /// - In that time a holder sets its key again. That counts only with *proof* that no other client
 ///   can have had the resource: the mark is still missing after the key was set, and the server did
 ///   not serve 3 s before. The second condition bounds what clients without a guard can have done.
+/// - A snapshot may bring back the key of an earlier holder, which a restore then replaces: see
+///   [`may_replace`](Self::may_replace).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct RestartGuard {
     run: Option<KnownRun>,
@@ -25,6 +28,8 @@ pub struct RestartGuard {
     mark_at: Option<Instant>,
     /// Until when a restored key has proof. `None` unless the current run follows a restart.
     proof_until: Option<Instant>,
+    /// The previous run has ended soon after its last reply.
+    has_seen_end: bool,
 }
 
 /// The run that has replied last.
@@ -34,6 +39,35 @@ struct KnownRun {
     id: Option<Box<str>>,
     /// When the last command was sent that it has replied to.
     served_at: Instant,
+    /// The server did not serve within [`MAX_UNSEEN`] after that.
+    has_seen_end: bool,
+}
+
+/// The reply to a restore that has found the keys of other holders, and has changed nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "only for our own crates")]
+pub struct OtherHolders<'a> {
+    /// Their tokens, joined. The restore that replaces their keys takes this as its last argument.
+    pub tokens: &'a [u8],
+    /// The time until the last of their keys expires, at most.
+    pub time_left: Duration,
+}
+
+impl<'a> OtherHolders<'a> {
+    /// Reads the reply to a restore.
+    #[must_use]
+    pub fn of(reply: &'a Reply) -> Option<Self> {
+        let Reply::Array(parts) = reply else {
+            return None;
+        };
+        let [Reply::Text(tokens), Reply::Int(millis)] = &parts[..] else {
+            return None;
+        };
+
+        // `PTTL` rounds down.
+        let time_left = Duration::from_millis(millis.unsigned_abs().saturating_add(1));
+        Some(Self { tokens, time_left })
+    }
 }
 
 /// What a server says about its run on a new connection.
@@ -91,6 +125,7 @@ impl RestartGuard {
         let previous = self.run.replace(KnownRun {
             id: info.map(|info| info.id.clone()),
             served_at: report.asked_at,
+            has_seen_end: false,
         });
         let not_serving_at = self.not_serving_at.take();
 
@@ -108,6 +143,7 @@ impl RestartGuard {
 
         self.mark_at = None;
         self.proof_until = None;
+        self.has_seen_end = false;
         if report.is_marked {
             return change;
         }
@@ -126,6 +162,10 @@ impl RestartGuard {
             let evidence = [earliest_start, not_serving_at].into_iter().flatten();
             let last_not_serving = evidence.fold(previous.served_at, Instant::max);
             self.proof_until = Some(last_not_serving.saturating_add(PROOF_TIME));
+
+            let min_age = info.map_or(Duration::ZERO, |info| info.min_age);
+            let latest_start = now.saturating_sub(min_age);
+            self.has_seen_end = previous.has_seen_end || previous.ends_soon(latest_start);
         }
         change
     }
@@ -136,12 +176,17 @@ impl RestartGuard {
     pub const fn on_served(&mut self, sent_at: Instant) {
         if let Some(run) = &mut self.run {
             run.served_at = sent_at;
+            run.has_seen_end = false;
         }
     }
 
     /// Notes that the server has refused a connection, or was loading its data, at this time or later.
-    pub const fn on_not_serving(&mut self, at: Instant) {
+    pub fn on_not_serving(&mut self, at: Instant) {
         self.not_serving_at = Some(at);
+
+        if let Some(run) = &mut self.run {
+            run.has_seen_end |= run.ends_soon(at);
+        }
     }
 
     /// Notes that the current run has the mark, from this client or another.
@@ -169,9 +214,30 @@ impl RestartGuard {
     pub fn has_proof(&self, now: Instant, is_marked: bool) -> bool {
         !is_marked && self.proof_until.is_some_and(|until| now < until)
     }
+
+    /// Returns whether the keys that a restore with proof has found at `now` are those of earlier
+    /// holders. `first_expiry` is when our own key would have expired without any renewal.
+    ///
+    /// A later holder has come after our key was deleted on the previous run. Unless its ttl is
+    /// shorter, its key outlasts our first one. And it can have come unnoticed only after our last
+    /// probe, so a holder that was cut off or frozen replaces nothing.
+    #[must_use]
+    pub fn may_replace(
+        &self,
+        now: Instant,
+        others: OtherHolders<'_>,
+        first_expiry: Instant,
+    ) -> bool {
+        self.has_seen_end && now.saturating_add(others.time_left) < first_expiry
+    }
 }
 
 impl KnownRun {
+    /// Returns whether an end of this run by this time has left little time unseen.
+    fn ends_soon(&self, ended_by: Instant) -> bool {
+        ended_by.saturating_since(self.served_at) <= MAX_UNSEEN
+    }
+
     /// Returns how the run of a report differs from this one.
     fn compare(&self, now: Instant, report: &RunReport, follows_outage: bool) -> RunChange {
         let silence = now.saturating_since(self.served_at);
@@ -198,6 +264,10 @@ const MAX_GUARDED_AGE: Duration = Duration::from_secs(300);
 
 /// For how long after the server did not serve a key may be restored.
 const PROOF_TIME: Duration = Duration::from_secs(3);
+
+/// For how long a run may have served after its last reply, if keys of other holders are replaced.
+/// That leaves time for a probe and a dial on a busy runtime.
+const MAX_UNSEEN: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
@@ -280,6 +350,38 @@ mod tests {
             observe(&mut guard, 20_000, Some(("b", 13)), false);
 
             assert_eq!(guard.may_restore(at(20_000)), has_proof);
+        }
+    }
+
+    fn others(millis_left: u64) -> OtherHolders<'static> {
+        OtherHolders {
+            tokens: b"",
+            time_left: Duration::from_millis(millis_left),
+        }
+    }
+
+    #[test]
+    fn key_is_replaced_only_if_it_expires_before_our_first_one() {
+        let mut guard = open(Some(("a", 5)));
+        observe(&mut guard, 1_000, Some(("b", 0)), false);
+
+        assert!(guard.may_replace(at(1_000), others(28_999), at(30_000)));
+        assert!(!guard.may_replace(at(1_000), others(29_000), at(30_000)));
+    }
+
+    #[test]
+    fn key_is_replaced_only_by_a_holder_that_has_seen_the_previous_run_end() {
+        for (first_refusal, may_replace) in [(2_000, true), (2_001, false)] {
+            let mut guard = open(Some(("a", 5)));
+            guard.on_not_serving(at(first_refusal));
+            guard.on_not_serving(at(8_900));
+            observe(&mut guard, 9_000, Some(("b", 0)), false);
+
+            assert!(guard.may_restore(at(9_000)));
+            assert_eq!(
+                guard.may_replace(at(9_000), others(1), at(30_000)),
+                may_replace
+            );
         }
     }
 

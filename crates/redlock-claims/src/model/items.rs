@@ -162,6 +162,11 @@ impl Queue {
         Ok(true)
     }
 
+    /// Returns whether this token has an item.
+    pub(super) fn is_claimed_by(&self, token: &[u8]) -> bool {
+        self.tokens.contains_key(token)
+    }
+
     /// Deletes the item of a claim, or queues it again if it was updated meanwhile. Returns false
     /// if the token has no item.
     pub(super) fn complete(&mut self, step: &mut Step, token: &[u8]) -> Result<bool, ServerError> {

@@ -100,6 +100,8 @@ problems! {
     UnknownCommand ["unknown command"],
     /// The server has just started. A call waits for the end of the restart guard, and begins again.
     Starting => "the server has just started",
+    /// The server has evicted keys at an unknown time. A call waits as for the restart guard.
+    RecentEviction => "the server may have just evicted keys",
     /// The queries of a dial have used up the time of a call, which begins again.
     SlowDial => "still connecting",
     /// The restart guard does not know when the server was started.
@@ -144,7 +146,7 @@ impl Problem {
     pub fn cause(self) -> Cause {
         let kind = match self {
             Self::StillConnecting | Self::SlowDial => CauseKind::Timeout,
-            Self::Starting => CauseKind::Quarantined,
+            Self::Starting | Self::RecentEviction => CauseKind::Quarantined,
             _ => CauseKind::Unreachable,
         };
 
@@ -161,7 +163,7 @@ impl Problem {
     /// Whether a call that fails for this begins again, once its node takes acquires.
     #[must_use]
     pub const fn begins_call_again(self) -> bool {
-        matches!(self, Self::Starting | Self::SlowDial)
+        matches!(self, Self::Starting | Self::RecentEviction | Self::SlowDial)
     }
 
     /// Whether the user lacks an ACL permission.

@@ -1,4 +1,4 @@
-//! Keeps a held lease through the restart of a node.
+//! Keeps a held lease through the restart of a node, and checks a key that seems to be missing.
 //!
 //! After a restart, our key at that node is *unchecked*, and a renewal is sent at once. If the node
 //! replies that the key is missing, a *restore* sets it again. Unlike a repair, a restore counts as
@@ -54,6 +54,49 @@ impl LeaseMachine {
                 machine.hold_timeout();
             }
         });
+    }
+
+    /// Tells the machine that a read has not found our key at a node. For our own crates, and not
+    /// part of the API.
+    ///
+    /// A renewal checks that, because the read may have gone to a replica. Such a key is not
+    /// restored: it may have been deleted on purpose, and another client may have had the resource.
+    #[doc(hidden)]
+    pub fn handle_missing_key(&mut self, now: Instant, node: NodeId) {
+        self.input(now, |machine| {
+            let is_held = matches!(machine.phase, Phase::Held(_));
+            let Some(state) = machine.nodes.get_mut(node.index()) else {
+                return;
+            };
+
+            // After a restart, the key is being checked anyway.
+            let is_checked = !state.is_unchecked() && !state.is_restoring();
+            if is_held && is_checked && state.may_hold() {
+                state.on_key_not_found();
+                machine.begin_recovery();
+                machine.hold_timeout();
+            }
+        });
+    }
+
+    /// Returns whether the lease counts on its key at this node. For our own crates, and not part
+    /// of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_hold_at(&self, node: NodeId) -> bool {
+        self.nodes
+            .get(node.index())
+            .is_some_and(NodeState::may_hold)
+    }
+
+    /// Returns whether the lease is checking or restoring its keys. For our own crates, and not
+    /// part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_recovering(&self) -> bool {
+        let is_open = |node: &NodeState| node.is_unchecked() || node.is_restoring();
+        matches!(&self.phase, Phase::Held(held) if held.recovery.is_some())
+            && self.nodes.iter().any(is_open)
     }
 
     /// Makes a check of the keys due at once.

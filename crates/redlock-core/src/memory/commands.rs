@@ -37,6 +37,12 @@ pub(super) fn execute(
             .unwrap_or_else(Reply::Error);
     }
 
+    if let MemoryScript::Replace(number, replaced) = script {
+        return server
+            .restore(&all_keys(), intent, *number, replaced)
+            .unwrap_or_else(Reply::Error);
+    }
+
     if let MemoryScript::DelayedRelease(replacement) = script
         && let Intent::CompareAndPexpire { token, ttl } = intent
     {

@@ -3,11 +3,15 @@
 //! An override replaces the script of an acquire. A *ticket* is the token of a lease that its
 //! holder has handed over.
 
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use alloc::sync::Arc;
+use alloc::vec;
+use core::time::Duration;
 
+use super::clock::between;
 use super::server::Server;
 use crate::command::{Intent, Override, Reply, ServerError};
+use crate::token::{FencingToken, Token};
 
 impl Server<'_> {
     /// Runs `RAISE_COUNTER`, `TAKE_OVER`, `FENCED_TAKE_OVER` or `RESTORE`.
@@ -64,38 +68,85 @@ impl Server<'_> {
                 Ok(reply)
             }
 
-            // Sets all keys, if one is missing and none has another value.
-            (
-                Override::Restore(number),
-                Intent::SetNxPx { token, ttl } | Intent::FencedAcquire { token, ttl, .. },
-                _,
-            ) => {
-                let missing = keys.iter().filter(|key| self.value(key).is_none()).count();
-                let ours = keys.iter().filter(|key| self.holds(key, *token)).count();
-                if missing == 0 || missing + ours < keys.len() {
-                    return Ok(Reply::Nil);
-                }
-
-                if let (Some(number), Intent::FencedAcquire { fence, .. }) = (number, intent) {
-                    let counter = self.counter(fence)?.parse();
-                    if counter.is_ok_and(|counter: u64| counter < number.get()) {
-                        self.check_writable()?;
-                        let expires = None;
-                        self.keys.put(fence, number.to_string().into(), expires);
-                    }
-                }
-
-                for key in keys {
-                    self.psetex(key, *token, *ttl)?;
-                }
-                Ok(Reply::Ok)
-            }
+            (Override::Restore(number), ..) => self.restore(keys, intent, number, ""),
 
             // The machine overrides only acquires, and takes over only a single key.
-            _ => Err(ServerError::new(
-                "ERR",
-                "there is no script for this command",
-            )),
+            _ => Err(no_script()),
         }
     }
+
+    /// Runs `RESTORE`. `replaced` joins the tokens of the keys that count as missing.
+    pub(super) fn restore(
+        &mut self,
+        keys: &[Arc<str>],
+        intent: &Intent,
+        number: Option<FencingToken>,
+        replaced: &str,
+    ) -> Result<Reply, ServerError> {
+        let (Intent::SetNxPx { token, ttl } | Intent::FencedAcquire { token, ttl, .. }) = intent
+        else {
+            return Err(no_script());
+        };
+
+        let mut has_other = false;
+        let mut others = String::new();
+        let mut longest = Duration::ZERO;
+        for key in keys.iter().filter(|key| !self.holds(key, *token)) {
+            let Some(entry) = self.keys.get(self.now, key) else {
+                continue;
+            };
+            let (Some(other), Some(expires)) = (token_in(&entry.value), entry.expires) else {
+                return Ok(Reply::Nil);
+            };
+
+            has_other = true;
+            if !replaced.contains(other) {
+                longest = longest.max(between(self.now, expires));
+                if !others.contains(other) {
+                    others.push_str(other);
+                }
+            }
+        }
+
+        let ours = keys.iter().filter(|key| self.holds(key, *token)).count();
+        if ours == keys.len() || (ours > 0 && has_other) {
+            return Ok(Reply::Nil);
+        }
+
+        if let (Some(number), Intent::FencedAcquire { fence, .. }) = (number, intent) {
+            let counter = self.counter(fence)?.parse();
+            let is_behind = counter.is_ok_and(|counter: u64| counter < number.get());
+            if has_other && !is_behind {
+                return Ok(Reply::Nil);
+            }
+            if is_behind && others.is_empty() {
+                self.check_writable()?;
+                let expires = None;
+                self.keys.put(fence, number.to_string().into(), expires);
+            }
+        }
+
+        if !others.is_empty() {
+            let millis = i64::try_from(longest.as_millis()).unwrap_or(i64::MAX);
+            let tokens = Reply::Text(others.as_bytes().into());
+            return Ok(Reply::Array(vec![tokens, Reply::Int(millis)]));
+        }
+        for key in keys {
+            self.psetex(key, *token, *ttl)?;
+        }
+        Ok(Reply::Ok)
+    }
+}
+
+/// Returns the token with which the value of a lock begins.
+fn token_in(value: &str) -> Option<&str> {
+    let token = value.get(..2 * Token::LEN)?;
+    token
+        .bytes()
+        .all(|it| it.is_ascii_hexdigit())
+        .then_some(token)
+}
+
+fn no_script() -> ServerError {
+    ServerError::new("ERR", "there is no script for this command")
 }

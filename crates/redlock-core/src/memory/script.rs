@@ -1,7 +1,7 @@
 //! Says which script a command runs, and lets another crate model a script of its own. Not part of
 //! the API.
 
-use alloc::string::ToString as _;
+use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::any::Any;
 use core::fmt::Debug;
@@ -10,7 +10,7 @@ use core::panic::{RefUnwindSafe, UnwindSafe};
 use super::model_data::ModelData;
 use super::server::Server;
 use crate::command::{DelayedRelease, Override, Reply, ServerError};
-use crate::token::Token;
+use crate::token::{FencingToken, Token};
 
 /// The script that a command runs on a [`MemoryNode`](crate::MemoryNode).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -26,6 +26,8 @@ pub enum MemoryScript {
     DelayedRelease(Token),
     /// The script of this override.
     Override(Override),
+    /// A restore with this fencing token, which replaces the keys that have one of these tokens.
+    Replace(Option<FencingToken>, String),
     /// A function that models the script of another crate, and the `ARGV` of that script. The
     /// intent is ignored.
     Model(

@@ -308,6 +308,12 @@ impl Node {
             .is_some_and(|backend| backend.had_failover(span))
     }
 
+    /// Whether held leases wait for a connection on the runtime that is running here.
+    pub(crate) fn is_dialling(&self) -> bool {
+        self.peek_backend()
+            .is_some_and(|backend| backend.is_dialling())
+    }
+
     /// Returns why a transport uses its previous credentials or certificates, if it does.
     pub(crate) fn provider_failure(&self, problem: Problem) -> Option<Cause> {
         self.peek_backend()?.provider_failure(problem)

@@ -86,6 +86,10 @@ impl World {
 
     /// Turns the yes to a restore into a no, unless it has proof.
     pub(super) fn demand_proof(&mut self, reply: &mut ReplyMessage) {
+        // These servers have no snapshots, so the key of another holder is never replaced.
+        if reply.is_restore && matches!(reply.result, Ok(Reply::Array(_))) {
+            reply.result = Ok(Reply::Nil);
+        }
         if !reply.is_restore || reply.result != Ok(Reply::Ok) {
             return;
         }

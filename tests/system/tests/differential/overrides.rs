@@ -53,7 +53,7 @@ fn every_override_on_every_state() {
             Override::Restore(Some(time)),
             What::ProposeTime,
             Name::Ours,
-            vec![&ours, "60000", &number],
+            vec![&ours, "60000", &number, ""],
         ),
     ];
     let values = || Value::all().map(|value| Some(value.0)).chain([None]);

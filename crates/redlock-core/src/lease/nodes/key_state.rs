@@ -49,9 +49,9 @@ pub(crate) enum AfterRestart {
     /// There was no restart, or a reply has shown whether the key is there.
     Checked,
     Unchecked,
-    /// A whole run has passed without a check. Another client may have had the resource there, so
-    /// the proof of a later run is not enough for a restore.
-    UncheckedTwice,
+    /// A whole run has passed without a check, or a read has not found the key. Another client may
+    /// have had the resource, so the proof of a later run is not enough for a restore.
+    UncheckedWithoutProof,
     /// The key was missing, and its restore has no reply yet.
     Restoring,
 }

@@ -267,15 +267,20 @@ impl NodeState {
     pub(crate) const fn on_restart(&mut self) {
         self.after_restart = match self.after_restart {
             AfterRestart::Checked => AfterRestart::Unchecked,
-            _ => AfterRestart::UncheckedTwice,
+            _ => AfterRestart::UncheckedWithoutProof,
         };
+    }
+
+    /// Notes that a read has not found our key.
+    pub(crate) const fn on_key_not_found(&mut self) {
+        self.after_restart = AfterRestart::UncheckedWithoutProof;
     }
 
     /// Whether no reply has shown since a restart that the node has our key, or lacks it.
     pub(crate) const fn is_unchecked(&self) -> bool {
         matches!(
             self.after_restart,
-            AfterRestart::Unchecked | AfterRestart::UncheckedTwice
+            AfterRestart::Unchecked | AfterRestart::UncheckedWithoutProof
         )
     }
 

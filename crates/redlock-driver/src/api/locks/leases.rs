@@ -13,6 +13,7 @@ use redlock_core::LockLost;
 
 use super::{LocksRunError, PartError, parts};
 use crate::api::lease::Lease;
+use crate::lease::WorkPause;
 use crate::runtime::{Runtime, cooperative};
 
 /// The leases of several locks, held together. They count as held while each of them is.
@@ -102,7 +103,14 @@ impl<R: Runtime> Leases<R> {
         async move { self.run_pinned(work.as_mut()).await }
     }
 
-    async fn run_pinned<T>(&self, work: Pin<&mut impl Future<Output = T>>) -> Result<T, PartError> {
+    async fn run_pinned<T>(
+        &self,
+        mut work: Pin<&mut impl Future<Output = T>>,
+    ) -> Result<T, PartError> {
+        let mut pause = WorkPause::default();
+        let leases = self.parts.iter().map(Lease::inner);
+        let work = poll_fn(move |cx| pause.poll_work(cx, leases.clone(), work.as_mut()));
+
         let call = pin!(async {
             // The loss is polled first: work that ends together with a lease was not done in time.
             match select(pin!(self.lost()), work).await {

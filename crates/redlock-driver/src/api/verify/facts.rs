@@ -151,6 +151,8 @@ pub struct ServerFacts {
     pub round_trip: Duration,
     /// The fields of [`FIELDS`] that are missing in its `INFO`.
     pub(super) missing: Vec<&'static str>,
+    /// Whether leases take it for a server that can evict keys, as they do if it hides its limit.
+    pub(super) can_evict: bool,
     pub(super) is_sentinel: bool,
     /// The slots of a cluster that it is migrating or importing.
     pub(super) open_slots: Vec<u16>,
@@ -198,6 +200,7 @@ impl ServerFacts {
         state.add_fields(text);
         let run = state.run.as_ref();
         let replication = state.replication.as_ref();
+        let can_evict = state.evictable_memory().is_some();
         let memory = state.memory.unwrap_or_default();
 
         let info = InfoFields(text);
@@ -219,7 +222,8 @@ impl ServerFacts {
             active_replication: field("role") == Some("active-replica"),
             uptime: run.and_then(|run| run.uptime).unwrap_or_default(),
             appendonly: field(AOF_ENABLED) == Some("1"),
-            maxmemory: memory.limit,
+            maxmemory: memory.limit.unwrap_or(0),
+            can_evict,
             maxmemory_policy: memory.policy.into(),
             shard: field("cluster_enabled") == Some("1"),
             is_sentinel: field("sentinel_masters").is_some(),
@@ -251,6 +255,7 @@ impl ServerFacts {
         self.uptime = self.uptime.min(other.uptime);
         self.appendonly &= other.appendonly;
         if other.eviction() > self.eviction() {
+            self.can_evict = other.can_evict;
             self.maxmemory = other.maxmemory;
             self.maxmemory_policy = other.maxmemory_policy;
         }
@@ -279,7 +284,9 @@ impl ServerFacts {
     }
 
     pub(super) fn eviction(&self) -> Eviction {
-        if matches!(&*self.maxmemory_policy, "" | "noeviction") {
+        if self.can_evict {
+            Eviction::Possible
+        } else if matches!(&*self.maxmemory_policy, "" | "noeviction") {
             Eviction::Never
         } else if self.maxmemory == 0 {
             Eviction::WithoutLimit

@@ -359,7 +359,7 @@ impl<R: Runtime> TrialLeases<R> {
 
         let mut trial_nodes = Vec::new();
         for node in nodes {
-            let node = node.build_sibling();
+            let node = node.build_for_trials();
             let manager = Manager::new(runtime.clone(), [node.clone()].into(), config.clone())?;
             trial_nodes.push(TrialNode { node, manager });
         }

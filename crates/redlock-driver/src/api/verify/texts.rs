@@ -204,6 +204,9 @@ impl fmt::Display for FindingKind {
                 }
                 f.write_str(", whose locks a failover may lose")
             }
+            Self::MayEvict { policy, .. } if policy.is_empty() => {
+                f.write_str("may evict locks (it does not tell its maxmemory-policy)")
+            }
             Self::MayEvict { policy, limited: true } => {
                 write!(f, "may evict locks (maxmemory-policy {})", printable(policy))
             }

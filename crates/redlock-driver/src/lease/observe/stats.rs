@@ -129,6 +129,7 @@ pub enum QueueScript {
     Update,
     Claim,
     Prolong,
+    Probe,
     Complete,
     GiveBack,
     Backlog,

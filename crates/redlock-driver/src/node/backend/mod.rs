@@ -70,6 +70,10 @@ pub(super) trait Backend: Send + Sync {
         false
     }
 
+    fn is_dialling(&self) -> bool {
+        false
+    }
+
     fn provider_failure(&self, _: Problem) -> Option<Cause> {
         None
     }

@@ -296,6 +296,11 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
         Some(either!(connection, it => it.read_until(now)))
     }
 
+    fn is_dialling(&self) -> bool {
+        let (_, connection) = self.instance();
+        either!(connection, it => it.is_dialling())
+    }
+
     fn cancel(&self, request: RequestId) {
         let InstanceRequest { index, id } = InstanceRequest::unpack(request);
         let connection = lock(&self.state)

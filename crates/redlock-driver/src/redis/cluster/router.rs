@@ -119,6 +119,10 @@ impl<R: Connect> ClusterConnection<R> {
         self.nodes().iter().for_each(|node| node.handle_timeout());
     }
 
+    pub(crate) fn is_dialling(&self) -> bool {
+        self.nodes().iter().any(|node| node.is_dialling())
+    }
+
     pub(crate) fn read_until(&self, now: Instant) -> Instant {
         let nodes = self.nodes();
         let times = nodes.iter().map(|node| node.read_until(now));

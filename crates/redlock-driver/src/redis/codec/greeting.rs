@@ -12,6 +12,8 @@ use super::server_state::ServerState;
 pub(crate) struct Greeting {
     pub(crate) run: RunReply,
     pub(crate) server: ServerState,
+    /// Whether the server has the mark of its count of evictions.
+    pub(crate) has_eviction_mark: bool,
     /// When the first query was sent, and how long its reply took.
     pub(crate) asked_at: Instant,
     pub(crate) took: Duration,

@@ -1,5 +1,5 @@
 //! Encodes the commands for a *mark*: a script that does nothing, and that a client leaves in the
-//! script cache before its first acquire on a run of a server.
+//! script cache once it has waited for a restart or an eviction. Later clients then need not wait.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use redlock_core::{ErrorClass, Reply, script};
 
 use super::packed::PackedPipeline;
 
-/// The script that marks a run.
+/// The script that marks a run, or a count of evictions.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Mark {
     script: Arc<str>,
@@ -25,6 +25,12 @@ impl Mark {
         Self::new(&format!("{} -- {id}", script::MARK))
     }
 
+    /// Makes the mark which says that this run has reached this count of evictions 2 s ago or
+    /// earlier.
+    pub(crate) fn of_evictions(run_id: &str, count: u64) -> Self {
+        Self::new(&format!("return 'redlock: evicted' -- {run_id} {count}"))
+    }
+
     fn new(script: &str) -> Self {
         Self {
             script: script.into(),
@@ -38,7 +44,8 @@ impl Mark {
         out.push([b"EVAL", self.script.as_bytes(), b"0"], 0);
 
         // Clients without `INFO` do not know the run id.
-        if *self.script != *script::MARK {
+        let names_run = self.script.starts_with(script::MARK) && *self.script != *script::MARK;
+        if names_run {
             out.push([b"EVAL", script::MARK.as_bytes(), b"0"], 0);
         }
     }
@@ -76,5 +83,9 @@ mod tests {
     fn mark_keeps_its_text() {
         assert_eq!(&*Mark::plain().script, "return 'redlock: open'");
         assert_eq!(&*Mark::of_run("a").script, "return 'redlock: open' -- a");
+        assert_eq!(
+            &*Mark::of_evictions("a", 7).script,
+            "return 'redlock: evicted' -- a 7"
+        );
     }
 }

@@ -466,7 +466,7 @@ fn started<S>(kind: NodeKind<S>, seed: u64) -> NodeMachine<S> {
 
 /// Lets a stock server reply to the queries of a dial.
 fn greet<S>(machine: &mut NodeMachine<S>, now: Instant, generation: u64) {
-    let mut query = machine.dial_query().unwrap();
+    let mut query = machine.dial_query(now).unwrap();
     let commands = query.commands(now).to_pipeline();
     let replies = commands
         .cmd_iter()

@@ -92,6 +92,11 @@ impl<R: Connect> ManagedConnection<R> {
         self.0.handle_timeout();
     }
 
+    pub(crate) fn is_dialling(&self) -> bool {
+        let now = self.0.runtime.now();
+        self.0.lock().machine.is_dialling_for_leases(now)
+    }
+
     pub(crate) fn read_until(&self, now: Instant) -> Instant {
         self.0.lock().read_until(now)
     }

@@ -21,7 +21,7 @@ where
 {
     let mut connection = open().await?;
 
-    let Some(mut query) = shared.lock().machine.dial_query() else {
+    let Some(mut query) = shared.lock().machine.dial_query(shared.runtime.now()) else {
         return Ok((connection, None));
     };
     shared.lock().machine.on_querying();
@@ -83,7 +83,7 @@ async fn ask_again<R: Connect>(
     generation: u64,
     connection: &impl Connection,
 ) -> Result<(), Cause> {
-    let Some(mut query) = shared.lock().machine.dial_query() else {
+    let Some(mut query) = shared.lock().machine.dial_query(shared.runtime.now()) else {
         return Ok(());
     };
 

@@ -60,11 +60,7 @@ const LAYERS: [(&str, &str, &str); 20] = [
         "redis/endpoint.rs redis/sentinel/ redis/cluster/members.rs",
         "verdicts slots connect socket codec runtime",
     ),
-    (
-        "verdicts",
-        "redis/sentinel/rules/",
-        "codec request",
-    ),
+    ("verdicts", "redis/sentinel/rules/", "codec request"),
     ("pipeline", "redis/rules/pipeline/", "connect codec request"),
     ("slots", "redis/slot_rules.rs", ""),
     ("connect", "redis/connect/", "socket codec request runtime"),
@@ -126,10 +122,7 @@ mod tests {
         assert_eq!(import("api/lease.rs", "other/run.rs"), 1);
         assert_eq!(import("request/health.rs", "log_target.rs"), 0);
         assert_eq!(import("redis/rules/machine.rs", "redis/rules/outbox.rs"), 0);
-        assert_eq!(
-            import("redis/rules/machine.rs", "redis/slot_rules.rs"),
-            0
-        );
+        assert_eq!(import("redis/rules/machine.rs", "redis/slot_rules.rs"), 0);
         assert_eq!(
             import("redis/rules/machine.rs", "redis/cluster/router.rs"),
             1

@@ -1,5 +1,6 @@
 //! The steps that ask the server about itself, and pass its replies on to the protections.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::{Instant, Problem};
@@ -16,7 +17,7 @@ use crate::request::{LoggedOnce, Request};
 /// The queries of a dial.
 impl<S> NodeMachine<S> {
     /// Returns what a new connection asks its server before it is used, if anything.
-    pub(crate) fn dial_query(&self) -> Option<DialQuery> {
+    pub(crate) fn dial_query(&self, now: Instant) -> Option<DialQuery> {
         let has_guard = self.restarts.is_on();
         let is_first = match self.server.state().info {
             Support::Closes => return None,
@@ -33,8 +34,18 @@ impl<S> NodeMachine<S> {
         // A long guard cannot do without `INFO`, so its dial fails at a proxy that closes the connection.
         let may_be_proxy = is_first && self.quarantine.is_none();
         let is_shard = matches!(self.kind, NodeKind::Shard(_));
-        let key = self.restarts.any_key(self.waiting.entries().front());
-        Some(DialQuery::new(has_guard, key, is_shard, may_be_proxy))
+        let query = DialQuery::new(has_guard, self.any_key(), is_shard, may_be_proxy);
+        Some(match &self.eviction {
+            Some(eviction) => query.with_evictions(eviction.query(now)),
+            None => query,
+        })
+    }
+
+    /// Returns the key of a current or recent request, which the user may therefore access.
+    fn any_key(&self) -> Option<Arc<str>> {
+        let waiting = self.waiting.entries().front().map(|it| &it.request.key);
+        let current = waiting.or_else(|| self.watches.any_key());
+        current.or_else(|| self.restarts.recent_key()).cloned()
     }
 
     /// Notes that the running dial has a connection, and asks the server about its run.
@@ -56,6 +67,7 @@ impl<S> NodeMachine<S> {
         let Greeting {
             run,
             server,
+            has_eviction_mark,
             asked_at,
             took,
         } = greeting;
@@ -74,6 +86,10 @@ impl<S> NodeMachine<S> {
 
         if lists_replicas && let Some(connection) = self.connections.get_mut(generation) {
             connection.on_asked_by_dial(now);
+        }
+
+        if is_in_use && let Some(eviction) = &mut self.eviction {
+            eviction.on_greeting(asked_at, has_eviction_mark);
         }
 
         if !self.restarts.is_on() {
@@ -133,15 +149,14 @@ impl<S> NodeMachine<S> {
     ) -> Findings {
         let findings = self.watch_replicas(now, batch, took, &reply);
 
-        // A retired connection may lead to another server.
-        if !self.connections.is_current(batch.generation) {
-            return findings;
+        let is_current = self.connections.is_current(batch.generation);
+        if reply.asked.asks(Topics::INFO | Topics::EVICTION) {
+            self.watch_evictions(now, is_current, &reply.server);
         }
 
-        if reply.asked.asks(Topics::INFO | Topics::EVICTION)
-            && let Some(eviction) = &mut self.eviction
-        {
-            eviction.on_reply(now, &reply.server);
+        // A retired connection may lead to another server.
+        if !is_current {
+            return findings;
         }
 
         let may_change_queries =
@@ -176,8 +191,11 @@ impl<S> NodeMachine<S> {
             self.log_once(LoggedOnce::NoInfo, || Notice::NoInfo(cause));
         }
 
-        if let Some(policy) = self.evictable_memory().map(|it| it.policy.clone()) {
-            self.log_once(LoggedOnce::CanEvict, || Notice::CanEvict(policy));
+        if let Some(memory) = self.evictable_memory()
+            && self.health.tracker().mark_logged(LoggedOnce::CanEvict)
+        {
+            let notice = Notice::CanEvict(memory.policy.clone());
+            self.out.push(Output::Notice(notice));
         }
     }
 

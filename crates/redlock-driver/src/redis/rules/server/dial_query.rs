@@ -17,11 +17,23 @@ pub(crate) struct DialQuery {
     /// Any key that the user may access.
     key: Option<Arc<str>>,
     is_shard: bool,
+    evictions: EvictionQuery,
     on_close: OnClose,
     step: Step,
     server: ServerState,
     asked_at: Instant,
     took: Duration,
+}
+
+/// What a dial does about the mark of its server's count of evictions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum EvictionQuery {
+    #[default]
+    None,
+    /// Reads it, unless the count is this one, for which the node need not wait.
+    ReadUnless(u64),
+    /// Leaves it if the count is still this one, for which the node has waited.
+    Leave(u64),
 }
 
 /// What follows the result of a query.
@@ -43,6 +55,9 @@ enum Step {
     TestCluster,
     /// The peer has closed the connection with this cause, and gets a command that each proxy passes on.
     TestPeer(Cause),
+    /// The run is known, and the mark of the evictions follows.
+    ReadEvictionMark(RunReply),
+    LeaveEvictionMark(RunReply),
 }
 
 /// What it means if the peer closes the connection without a reason.
@@ -68,6 +83,7 @@ impl DialQuery {
             mark: has_guard.then(Mark::plain),
             key,
             is_shard,
+            evictions: EvictionQuery::None,
             on_close: if may_be_proxy {
                 OnClose::TestPeer
             } else {
@@ -78,6 +94,11 @@ impl DialQuery {
             asked_at: Instant::EPOCH,
             took: Duration::ZERO,
         }
+    }
+
+    pub(crate) const fn with_evictions(mut self, evictions: EvictionQuery) -> Self {
+        self.evictions = evictions;
+        self
     }
 
     /// Returns the commands of the next query, which is sent `now`.
@@ -95,7 +116,9 @@ impl DialQuery {
             }
             (Step::TestPeer(_), _, None) => out.push([&b"PING"[..]], 0),
             (Step::TestCluster, Some(mark), Some(key)) => mark.pack_read_with_key(key, &mut out),
-            (Step::LeaveMark, Some(mark), _) => mark.pack_leave(&mut out),
+            (Step::LeaveMark | Step::LeaveEvictionMark(_), Some(mark), _) => {
+                mark.pack_leave(&mut out)
+            }
             (_, Some(mark), _) => mark.pack_read(&mut out),
             (_, None, _) => {}
         }
@@ -129,6 +152,10 @@ impl DialQuery {
                 self.finish(RunReply::Unavailable(error.to_cause()))
             }
             (Step::TestCluster, _) => self.finish_with_run(false),
+            (Step::ReadEvictionMark(run), reply) => {
+                NextQuery::Done(self.greeting(run, reply.is_some_and(Mark::is_in)))
+            }
+            (Step::LeaveEvictionMark(run), _) => NextQuery::Done(self.greeting(run, true)),
         })
     }
 
@@ -208,16 +235,39 @@ impl DialQuery {
             info: self.server.run_info().ok(),
             is_marked,
         };
-        self.finish(RunReply::Known(report, mark))
+        self.ask_about_evictions(RunReply::Known(report, mark))
+    }
+
+    fn ask_about_evictions(&mut self, run: RunReply) -> NextQuery {
+        // A full server grants nothing anyway.
+        let count = self.server.evicted_keys.unwrap_or(0);
+        if count == 0 || self.server.evictable_memory().is_none() || self.server.is_full() {
+            return self.finish(run);
+        }
+
+        let step = match self.evictions {
+            EvictionQuery::ReadUnless(known) if count != known => Step::ReadEvictionMark(run),
+            EvictionQuery::Leave(awaited) if count == awaited => Step::LeaveEvictionMark(run),
+            _ => return self.finish(run),
+        };
+        let run_id = self.server.run.as_ref().and_then(|run| run.id.as_deref());
+        self.mark = Some(Mark::of_evictions(run_id.unwrap_or_default(), count));
+        self.ask(step)
     }
 
     fn finish(&mut self, run: RunReply) -> NextQuery {
-        NextQuery::Done(Greeting {
+        let has_eviction_mark = false;
+        NextQuery::Done(self.greeting(run, has_eviction_mark))
+    }
+
+    fn greeting(&mut self, run: RunReply, has_eviction_mark: bool) -> Greeting {
+        Greeting {
             run,
             server: mem::take(&mut self.server),
+            has_eviction_mark,
             asked_at: self.asked_at,
             took: self.took,
-        })
+        }
     }
 }
 

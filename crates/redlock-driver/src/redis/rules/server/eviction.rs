@@ -1,83 +1,171 @@
-//! Decides whether a server is evicting keys, and therefore grants no lease.
+//! Decides whether a server grants leases although it can evict keys.
 //!
-//! Such a server may have evicted the key of a holder, so a free key proves nothing. Its count of
-//! evictions is read behind each batch with a grant, because tracking wakes a waiter at the moment of an eviction.
+//! It may have evicted the key of a holder, so a free key proves nothing. Its *count* of evictions
+//! is read behind each batch with a grant, because tracking wakes a waiter at the moment of an eviction.
+//!
+//! | the server | a grant |
+//! | --- | --- |
+//! | is full, and has evicted keys | fails |
+//! | was *seen* evicting: its count has grown between two readings within the ttl | fails for the ttl, and at least 30 s |
+//! | has evicted keys at an unknown time | waits until the count has stood still for 2 s |
+//!
+//! A holder notices its loss within those 2 s. The refusals protect what no process watches: a
+//! ticket, an item, or the key of a frozen holder.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{Cause, CauseKind, Instant};
+use redlock_core::{Cause, CauseKind, Instant, Problem, RestartGuard};
 
+use super::dial_query::EvictionQuery;
 use crate::redis::codec::{Memory, ServerState};
 use crate::request::{Request, Role};
 
-/// What a node knows of the memory of its server.
-#[derive(Default)]
+/// What a node knows of the evictions of its server.
 pub(crate) struct EvictionWatch {
-    read_at: Instant,
-    /// The replication id of the server, and the last number of keys that it has evicted.
-    server: Option<Arc<str>>,
-    evicted_keys: Option<u64>,
-    /// When that number was last seen to grow.
-    evicted_at: Option<Instant>,
+    /// Whether grants wait after an eviction at an unknown time. That is a part of the restart
+    /// guard, without which no holder probes its key.
+    has_guard: bool,
+    /// The run that has the count.
+    run_id: Option<Box<str>>,
+    count: u64,
+    /// When the count of this run was last read.
+    read_at: Option<Instant>,
+    /// When the server has last replied to a question about its evictions, with a count or without.
+    replied_at: Option<Instant>,
+    growth: Option<Growth>,
+    /// Until when grants wait. It stays set until the server has the mark of this count.
+    wait_until: Option<Instant>,
 }
 
+/// The last time that the count has grown.
+#[derive(Clone, Copy)]
+struct Growth {
+    read_at: Instant,
+    /// The time since the reading before.
+    within: Duration,
+}
+
+/// Readings.
 impl EvictionWatch {
-    /// Takes the reply to a question about the memory.
-    pub(crate) fn on_reply(&mut self, now: Instant, state: &ServerState) {
-        self.read_at = now;
-
-        // The number of another server cannot be compared.
-        if let Some(replication) = &state.replication
-            && replication.id.is_some()
-            && replication.id != self.server
-        {
-            self.server.clone_from(&replication.id);
-            self.evicted_keys = None;
-        }
-
-        if let Some(evicted_keys) = state.evicted_keys {
-            let before = self.evicted_keys.replace(evicted_keys);
-            if before.is_some_and(|before| evicted_keys > before) {
-                self.evicted_at = Some(now);
-            }
+    pub(crate) const fn new(has_guard: bool) -> Self {
+        Self {
+            has_guard,
+            run_id: None,
+            count: 0,
+            read_at: None,
+            replied_at: None,
+            growth: None,
+            wait_until: None,
         }
     }
 
-    /// Returns why this request must not succeed, by the last reply.
+    /// Takes a reply on the current connection. Returns whether it shows further evictions, if it
+    /// has the count.
+    #[inline]
+    pub(crate) fn on_reply(&mut self, now: Instant, reply: &ServerState) -> Option<bool> {
+        self.replied_at = Some(now);
+        let count = reply.evicted_keys?;
+
+        // The count of another run cannot be compared. `CONFIG RESETSTAT` lowers it.
+        let is_other_run = reply.run.as_ref().is_some_and(|run| run.id != self.run_id);
+        if is_other_run || count < self.count {
+            self.count = 0;
+            self.read_at = None;
+            self.wait_until = None;
+        }
+        if is_other_run {
+            self.run_id = reply.run.as_ref().and_then(|run| run.id.clone());
+        }
+
+        let has_grown = count > self.count;
+        if has_grown {
+            self.on_growth(now);
+        }
+        self.count = count;
+        self.read_at = Some(now);
+        Some(has_grown)
+    }
+
+    /// Takes the count behind a reply on a retired connection, which may lead to another server.
+    pub(crate) fn on_late_count(&mut self, now: Instant, count: u64) {
+        if count > self.count {
+            self.begin_wait(now);
+        }
+    }
+
+    /// Takes the end of the queries of a dial, which began at `asked_at`, after their count.
+    pub(crate) fn on_greeting(&mut self, asked_at: Instant, has_mark: bool) {
+        // Without scripts there is no mark, and the wait ends all the same.
+        self.wait_until
+            .take_if(|until| has_mark || asked_at >= *until);
+    }
+
+    fn on_growth(&mut self, now: Instant) {
+        self.begin_wait(now);
+        let Some(before) = self.read_at else {
+            return;
+        };
+
+        // An eviction at an unknown time must not end the refusal for one that was seen.
+        let mut within = now.saturating_since(before);
+        if let Some(last) = self.growth
+            && now.saturating_since(last.read_at) < MIN_REFUSAL
+        {
+            within = within.min(last.within);
+        }
+        self.growth = Some(Growth {
+            read_at: now,
+            within,
+        });
+    }
+
+    fn begin_wait(&mut self, now: Instant) {
+        if self.has_guard {
+            self.wait_until = Some(now.saturating_add(RestartGuard::DURATION));
+        }
+    }
+}
+
+/// Requests.
+impl EvictionWatch {
+    /// Returns why a request must not succeed that is written at this time.
     pub(crate) fn refusal(
         &self,
-        now: Instant,
-        memory: &Memory,
+        written_at: Instant,
+        server: &ServerState,
         request: &Request,
     ) -> Option<Cause> {
+        let memory = server.evictable_memory()?;
         if !is_at_risk(request, memory) {
             return None;
         }
 
-        let span = request
-            .ttl
-            .map_or(SPAN_WITHOUT_TTL, |ttl| ttl.as_duration());
-        let has_evicted = self
-            .evicted_at
-            .is_some_and(|at| now.saturating_since(at) < span);
-        let is_near_limit = memory.used >= memory.limit - memory.limit / 10;
+        if server.is_full() {
+            return Some(evicting("its memory is over 90 % full", memory));
+        }
+        if self.was_seen_evicting(written_at, request) {
+            return Some(evicting("it has evicted keys within the ttl", memory));
+        }
 
-        // The text has no figures, so that the log takes each refusal for the same one.
-        let reason = if is_near_limit {
-            "its memory is over 90 % full"
-        } else if has_evicted {
-            "it has evicted keys within the ttl"
-        } else {
-            return None;
+        // The key of a health check is no resource.
+        let must_wait = self.wait_until.is_some_and(|until| written_at < until);
+        (must_wait && !request.is_trial).then(|| Problem::RecentEviction.cause())
+    }
+
+    fn was_seen_evicting(&self, now: Instant, request: &Request) -> bool {
+        let Some(growth) = self.growth else {
+            return false;
         };
-        let detail = format!("{reason} (maxmemory-policy {})", memory.policy);
-        Some(Cause::described(CauseKind::Evicting, detail))
+        let ttl = request.ttl.map_or(MIN_REFUSAL, |ttl| ttl.as_duration());
+
+        let is_seen = growth.within <= ttl.max(RestartGuard::DURATION);
+        is_seen && now.saturating_since(growth.read_at) < ttl.max(MIN_REFUSAL)
     }
 
     /// Returns whether the last reply is recent enough to refuse requests without writing them.
     pub(crate) fn is_recent(&self, now: Instant) -> bool {
-        now.saturating_since(self.read_at) < MAX_AGE
+        self.replied_at
+            .is_some_and(|at| now.saturating_since(at) < MAX_AGE)
     }
 
     /// Returns whether this request must wait for a recent reply. The key of a refused acquire is
@@ -85,71 +173,46 @@ impl EvictionWatch {
     pub(crate) fn needs_recent_reply(
         &self,
         now: Instant,
-        memory: &Memory,
+        server: &ServerState,
         request: &Request,
     ) -> bool {
-        let is_item_at_risk = request.description.stores_item && is_at_risk(request, memory);
-        is_item_at_risk || self.refusal(now, memory, request).is_some()
+        let is_item_at_risk =
+            |memory| request.description.stores_item && is_at_risk(request, memory);
+        server.evictable_memory().is_some_and(is_item_at_risk)
+            || self.refusal(now, server, request).is_some()
+    }
+
+    /// Returns until when grants wait, unless the server has the mark of its count.
+    pub(crate) const fn wait_until(&self) -> Option<Instant> {
+        self.wait_until
+    }
+
+    /// Returns what a dial does about the mark, at this time.
+    pub(crate) fn query(&self, now: Instant) -> EvictionQuery {
+        match self.wait_until {
+            None => EvictionQuery::ReadUnless(self.count),
+            Some(until) if now < until => EvictionQuery::ReadUnless(0),
+            Some(_) => EvictionQuery::Leave(self.count),
+        }
     }
 }
 
 /// Returns whether eviction can make the success of this request wrong.
 fn is_at_risk(request: &Request, memory: &Memory) -> bool {
-    // The keys of a queue have no expiry, so `volatile-*` spares them.
-    let evicts_items = memory.policy.starts_with("allkeys");
-    request.is_grant() && (request.role == Role::Acquire || evicts_items)
+    request.is_grant() && (request.role == Role::Acquire || memory.evicts_all_keys())
 }
 
-/// For how long after an eviction items are refused: the default ttl.
-const SPAN_WITHOUT_TTL: Duration = Duration::from_secs(30);
+/// Returns the cause of a refusal. It has no figures, so that the log takes each for the same one.
+fn evicting(reason: &str, memory: &Memory) -> Cause {
+    let detail = match &*memory.policy {
+        "" => reason.to_owned(),
+        policy => format!("{reason} (maxmemory-policy {policy})"),
+    };
+    Cause::described(CauseKind::Evicting, detail)
+}
+
+/// For how long grants fail at least after an eviction was seen: the default ttl, because the
+/// evicted key may have had a longer one than the caller's. Items count as having this ttl.
+const MIN_REFUSAL: Duration = Duration::from_secs(30);
 
 const MAX_AGE: Duration = Duration::from_millis(100);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::redis::rules::testing::{at, server_state};
-    use crate::redis::testing::{delete, extend, set};
-
-    fn state(id: &str, used: u64, evicted_keys: u64) -> ServerState {
-        server_state(&format!(
-            "role:master master_replid:{id} used_memory:{used} maxmemory:1000 \
-             maxmemory_policy:volatile-lru evicted_keys:{evicted_keys}"
-        ))
-    }
-
-    /// Returns whether a request is refused at this time, after replies that have come 10 ms apart.
-    fn refuses(replies: &[ServerState], millis: u64, request: &Request) -> bool {
-        let mut watch = EvictionWatch::default();
-        for (number, reply) in (0..).zip(replies) {
-            watch.on_reply(at(10 * number), reply);
-        }
-
-        let memory = replies.last().unwrap().evictable_memory().unwrap();
-        watch.refusal(at(millis), memory, request).is_some()
-    }
-
-    #[test]
-    fn acquire_is_refused_near_the_limit_of_a_server_that_evicts() {
-        for (used, is_refused) in [(899, false), (900, true), (2_000, true)] {
-            let replies = [state("a", used, 7)];
-            assert_eq!(refuses(&replies, 0, &set(1, 900)), is_refused, "{used}");
-            assert!(!refuses(&replies, 0, &extend(1, 900)));
-            assert!(!refuses(&replies, 0, &delete(1, 900)));
-        }
-    }
-
-    #[test]
-    fn acquire_is_refused_for_its_ttl_after_an_eviction() {
-        let replies = [state("a", 1, 7), state("a", 1, 8)];
-        let ttl = set(1, 900).ttl.unwrap().as_millis();
-        assert!(refuses(&replies, ttl + 9, &set(1, 900)));
-        assert!(!refuses(&replies, ttl + 10, &set(1, 900)));
-    }
-
-    #[test]
-    fn evictions_of_another_server_are_not_compared() {
-        let replies = [state("a", 1, 0), state("b", 1, 500)];
-        assert!(!refuses(&replies, 10, &set(1, 900)));
-    }
-}

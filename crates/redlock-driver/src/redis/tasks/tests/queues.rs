@@ -33,6 +33,10 @@ impl ClaimScripts for SameScript {
         (ClaimCall::new(&SCRIPT, &["k"], &[], self.urgent), ())
     }
 
+    fn probe(&self) -> ClaimCall {
+        self.prolong().0
+    }
+
     fn end(&self, _: Token) -> Option<(ClaimCall, ())> {
         Some(self.prolong())
     }

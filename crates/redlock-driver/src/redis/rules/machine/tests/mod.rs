@@ -3,12 +3,14 @@
 //! Replies take no time.
 
 mod eviction;
+mod probes;
 mod replicas;
 mod restart;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use redis::Value;
 use redlock_core::{Fault, Instant, Problem, Reply, script};
@@ -19,9 +21,9 @@ use crate::redis::connect::Resolved;
 use crate::redis::rules::kind::NodeKind;
 use crate::redis::rules::outbox::{GuardQuery, Notice, Output};
 use crate::redis::rules::pipeline::CallResult;
-use crate::redis::rules::server::dial_query::NextQuery;
+use crate::redis::rules::server::dial_query::{DialQuery, NextQuery};
 use crate::redis::rules::testing::at;
-use crate::redis::testing::{STOCK_INFO, words};
+use crate::redis::testing::{STOCK_INFO, token, words};
 use crate::request::{NodeSettings, Request, SendOptions};
 
 /// A machine, its server, and the task between them.
@@ -40,6 +42,8 @@ struct Server {
     marks: BTreeSet<String>,
     /// The replies to commands, by their names, that differ from a stock server's yes.
     replies: BTreeMap<&'static str, Value>,
+    /// The keys that `GET` does not find. All others have the token 1.
+    missing: BTreeSet<String>,
     /// It closes the connection at the next command.
     hangs_up: bool,
     refuses_dials: bool,
@@ -54,6 +58,7 @@ impl Node {
             fields: BTreeMap::new(),
             marks: BTreeSet::new(),
             replies: BTreeMap::new(),
+            missing: BTreeSet::new(),
             hangs_up: false,
             refuses_dials: false,
             commands: Vec::new(),
@@ -88,6 +93,17 @@ impl Node {
             .send(self.now(), request, number, SendOptions::default());
         self.run();
         number
+    }
+
+    /// Returns the watch of a lease with the token 1, which has just acquired these keys.
+    fn watch(&self, keys: &[&str]) -> Request {
+        let keys: Vec<Arc<str>> = keys.iter().copied().map(Arc::from).collect();
+        Request::restart_watch(
+            &keys,
+            Some(token(1)),
+            self.now(),
+            Duration::from_millis(500),
+        )
     }
 
     fn result(&self, number: usize) -> Option<&Result<Reply, Fault>> {
@@ -144,12 +160,18 @@ impl Node {
             return self.machine.on_dial_failed(now, Problem::Refused.cause());
         }
 
-        let query = self.machine.dial_query();
+        let query = self.machine.dial_query(now);
         let Some(generation) = self.machine.on_dialled(now, Resolved::default()) else {
             return;
         };
 
-        let Some(mut query) = query else { return };
+        if let Some(query) = query {
+            self.greet(generation, query);
+        }
+    }
+
+    fn greet(&mut self, generation: u64, mut query: DialQuery) {
+        let now = self.now();
         loop {
             let replies = self.server.call(&query.commands(now));
             if let NextQuery::Done(greeting) = query.on_result(now, Ok(replies)).unwrap() {
@@ -167,7 +189,10 @@ impl Node {
 
         let mut commands = PackedPipeline::default();
         match query {
-            GuardQuery::Run(_) => panic!("the server is never loading"),
+            GuardQuery::Run(_) => {
+                let query = self.machine.dial_query(now).unwrap();
+                return self.greet(generation, query);
+            }
             GuardQuery::ReadMark(_, mark) => mark.pack_read(&mut commands),
             GuardQuery::LeaveMark(_, mark) => mark.pack_leave(&mut commands),
         }
@@ -242,7 +267,10 @@ impl Server {
             "EVAL" if words[2] == "0" => "leave mark",
             "EVALSHA" if words[2] == "0" => "read mark",
             "EVAL" | "EVALSHA" if is(script::SET_NX_PX) => "SET",
-            "EVAL" | "EVALSHA" if is(script::RESTORE) => "restore",
+            "EVAL" | "EVALSHA" if is(script::RESTORE) && words[words.len() - 1].is_empty() => {
+                "restore"
+            }
+            "EVAL" | "EVALSHA" if is(script::RESTORE) => "replace",
             name => name,
         };
         self.commands.push(name.to_owned());
@@ -259,7 +287,9 @@ impl Server {
             }
             "read mark" if self.marks.contains(&words[1]) => Value::Okay,
             "read mark" => error("NOSCRIPT No matching script"),
-            "SET" | "restore" => Value::Okay,
+            "GET" if self.missing.contains(&words[1]) => Value::Nil,
+            "GET" => Value::BulkString(token(1).to_hex().as_bytes().into()),
+            "SET" | "restore" | "replace" => Value::Okay,
             _ => Value::Int(1),
         }
     }
@@ -270,7 +300,7 @@ impl Server {
             let is_asked = match section {
                 Some("stats") => name == "evicted_keys",
                 Some("memory") => name.contains("memory"),
-                Some("replication") => ["role", "slave", "master"]
+                Some("replication") => ["role", "slave", "master", "repl"]
                     .iter()
                     .any(|it| name.contains(it)),
                 _ => true,

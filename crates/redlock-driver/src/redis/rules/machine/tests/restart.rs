@@ -1,7 +1,5 @@
 //! A server that has just started grants nothing, and holders restore their keys meanwhile.
 
-use std::time::Duration;
-
 use redlock_core::Override;
 
 use super::*;
@@ -9,14 +7,11 @@ use crate::redis::testing::{delete, extend, set};
 
 const YOUNG: &str = "uptime_in_seconds:0";
 
-fn watch(node: &Node) -> Request {
-    Request::restart_watch("k".into(), node.now(), Duration::from_millis(500))
-}
-
 fn restore() -> Request {
     let mut request = set(1, 0);
     request.is_repair = true;
     request.set_override(Override::Restore(None));
+    Arc::make_mut(request.details.as_mut().unwrap()).first_expiry = at(START + 30_000);
     request
 }
 
@@ -24,7 +19,7 @@ fn restore() -> Request {
 fn holder() -> (Node, usize) {
     let mut node = Node::new("");
     assert_eq!(node.call(set(1, 0)), Ok(Reply::Ok));
-    let watch = node.send(watch(&node));
+    let watch = node.send(node.watch(&["k"]));
     (node, watch)
 }
 
@@ -85,7 +80,7 @@ fn restart_ends_the_watch_and_lets_the_lease_restore_its_key() {
 #[test]
 fn watch_that_comes_after_the_restart_ends_at_once() {
     let (mut node, _) = holder();
-    let late = watch(&node);
+    let late = node.watch(&["k"]);
     node.server.restart();
     node.pass(500);
 
@@ -121,4 +116,20 @@ fn long_guard_needs_no_further_info() {
 
     assert_eq!(node.call(set(1, 0)), Ok(Reply::Ok));
     assert_eq!(node.server.take_count("INFO"), 1);
+}
+
+#[test]
+fn restore_replaces_only_a_key_that_expires_before_our_first_one_would() {
+    for (millis_left, result, replacements) in [(29_000, Reply::Ok, 1), (29_600, Reply::Nil, 0)] {
+        let (mut node, _) = holder();
+        node.server.restart();
+        node.pass(500);
+
+        let other = Value::BulkString(token(2).to_hex().as_bytes().into());
+        let found = Value::Array(vec![other, Value::Int(millis_left)]);
+        node.server.replies.insert("restore", found);
+
+        assert_eq!(node.call(restore()), Ok(result));
+        assert_eq!(node.server.take_count("replace"), replacements);
+    }
 }

@@ -1,0 +1,1 @@
+return redis.call('HEXISTS', KEYS[1], 't:' .. ARGV[1])
