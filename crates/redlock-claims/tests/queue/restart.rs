@@ -1,10 +1,12 @@
 //! Queues on a server that has just started, or has lost its data.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use redis::cmd;
 use redlock_claims::Claims;
 use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers, own_servers};
 use redlock_tokio::{Config, Manager};
+use tokio::time::timeout;
 
 use crate::support::{claim, queue};
 
@@ -46,4 +48,46 @@ async fn long_guard_refuses_claims_and_takes_items() {
     let briefly = guarded(Duration::from_secs(4));
     let claimed = briefly.claim_within(HANG_LIMIT).await.unwrap();
     assert_eq!(claimed.unwrap().id(), "a");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn claim_that_a_crash_forgets_ends_and_its_item_waits_for_the_guard() {
+    redlock_tests::needs!(VisibleRestarts);
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::start();
+    let worker = || queue(&server.url(), "jobs", |it| it.ttl(10 * HANG_LIMIT));
+    let first = worker();
+    first.add("a", "").await.unwrap();
+    cmd("SAVE").exec(&mut server.connection()).unwrap();
+    let forgotten = claim(&first).await;
+
+    server.restart();
+    let restarted_at = Instant::now();
+    let second = worker().claim_within(HANG_LIMIT).await.unwrap().unwrap();
+
+    assert_eq!(second.id(), "a");
+    assert!(restarted_at.elapsed() >= Duration::from_secs(2));
+    timeout(HANG_LIMIT, forgotten.lost()).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn worker_is_told_when_its_queue_is_deleted() {
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
+    let queue = queue(&servers[0].url(), "jobs", |it| it.ttl(10 * HANG_LIMIT));
+    queue.add("a", "").await.unwrap();
+    let claimed = claim(&queue).await;
+
+    timeout(Duration::from_millis(1_500), claimed.lost())
+        .await
+        .unwrap_err();
+    for key in servers[0].keys() {
+        servers[0].del(&key);
+    }
+    timeout(HANG_LIMIT, claimed.lost()).await.unwrap();
 }

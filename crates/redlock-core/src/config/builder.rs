@@ -206,8 +206,9 @@ impl ConfigBuilder {
     ///
     /// Such a server may have evicted the key of a holder, so **two clients can then hold the same
     /// lease**. Without this setting, a call fails with
-    /// [`CauseKind::Evicting`](crate::CauseKind::Evicting) if the server has an evicting
-    /// `maxmemory-policy`, and is over 90 % full or has evicted keys within the ttl.
+    /// [`CauseKind::Evicting`](crate::CauseKind::Evicting) if the server has evicted keys and
+    /// is over 90 % full, or was seen evicting within the ttl. After an eviction at an unknown time,
+    /// the first calls wait for 2 s.
     ///
     /// This is a setting of the manager, not of one lock.
     pub const fn allow_eviction(mut self, allow: bool) -> Self {

@@ -1,11 +1,12 @@
-//! With the default settings, a server that is evicting keys grants no lease.
+//! With the default settings, a server that is evicting keys grants no lease, and a healthy cache
+//! is not refused.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use redis::cmd;
 use redlock_tests::harness::{HANG_LIMIT, Server, Warnings, may_own_servers};
-use redlock_tokio::{Config, Error, Manager};
-use tokio::time::sleep;
+use redlock_tokio::{Config, Error, LossReason, Manager};
+use tokio::time::{sleep, timeout};
 
 fn cache(policy: &str) -> Server {
     Server::builder()
@@ -29,6 +30,22 @@ fn fill(server: &Server, megabytes: usize) {
 
 fn empty(server: &Server) {
     cmd("FLUSHALL").exec(&mut server.connection()).unwrap();
+}
+
+/// Evicts all keys with an expiry, and leaves the server with room.
+fn evict(server: &Server) {
+    let mut commands = redis::pipe();
+    commands.cmd("SET").arg(&["page", "", "EX", "600"]);
+    commands.cmd("CONFIG").arg(&["SET", "maxmemory", "1"]);
+    commands.cmd("CONFIG").arg(&["SET", "maxmemory", "16mb"]);
+    commands.exec(&mut server.connection()).unwrap();
+    assert_ne!(server.info("evicted_keys").unwrap(), "0");
+}
+
+/// Lowers the limit of the server so that it is 95 % full.
+fn make_nearly_full(server: &Server) {
+    let used: u64 = server.info("used_memory").unwrap().parse().unwrap();
+    server.config_set("maxmemory", &(used + used / 20).to_string());
 }
 
 /// Has the defaults, except for time for a busy machine.
@@ -110,12 +127,12 @@ async fn renewal_and_release_go_on_near_the_limit() {
         return;
     }
     let server = cache("volatile-lru");
+    evict(&server);
     let manager = manager(&server, false);
     let held = manager.lock("held").try_acquire().await.unwrap();
 
     fill(&server, 8);
-    let used: u64 = server.info("used_memory").unwrap().parse().unwrap();
-    server.config_set("maxmemory", &(used + used / 20).to_string());
+    make_nearly_full(&server);
     assert_evicting(&manager.lock("new").try_acquire().await.unwrap_err());
 
     held.extend(10 * HANG_LIMIT).await.unwrap();
@@ -141,15 +158,64 @@ async fn waiter_that_an_eviction_wakes_gets_no_lease() {
     let lock = waiter.lock("payout");
     assert!(lock.try_acquire().await.unwrap_err().is_transient());
 
-    let evict = async {
+    let eviction = async {
         sleep(Duration::from_millis(300)).await;
-        let mut commands = redis::pipe();
-        commands.cmd("CONFIG").arg(&["SET", "maxmemory", "1"]);
-        commands.cmd("CONFIG").arg(&["SET", "maxmemory", "16mb"]);
-        commands.exec(&mut server.connection()).unwrap();
+        evict(&server);
     };
-    let (acquired, ()) = tokio::join!(lock.acquire_within(Duration::from_secs(2)), evict);
+    let (acquired, ()) = tokio::join!(lock.acquire_within(Duration::from_secs(2)), eviction);
 
-    assert!(held.is_valid());
     assert_evicting(&acquired.unwrap_err());
+    assert_eq!(
+        timeout(HANG_LIMIT, held.lost()).await,
+        Ok(LossReason::Refused)
+    );
+}
+
+#[tokio::test]
+async fn full_cache_that_has_never_evicted_grants_leases() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = cache("volatile-lru");
+    fill(&server, 8);
+    make_nearly_full(&server);
+
+    let lock = manager(&server, false).lock("payout");
+    let _lease = lock.try_acquire().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn new_client_waits_after_an_eviction_and_the_next_one_does_not() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = cache("volatile-lru");
+    let held = manager(&server, false)
+        .lock("payout")
+        .try_acquire()
+        .await
+        .unwrap();
+    evict(&server);
+
+    let begun = Instant::now();
+    let _first = manager(&server, false)
+        .lock("payout")
+        .try_acquire()
+        .await
+        .unwrap();
+    assert!(begun.elapsed() >= Duration::from_secs(2));
+    assert_eq!(
+        timeout(HANG_LIMIT, held.lost()).await,
+        Ok(LossReason::Refused)
+    );
+
+    // A client that waits leaves the mark with `EVAL`, and its first acquire is one more.
+    let scripts = server.command_calls("eval");
+    let _second = manager(&server, false)
+        .lock("other")
+        .try_acquire()
+        .await
+        .unwrap();
+    assert_eq!(server.command_calls("eval"), scripts + 1);
 }

@@ -11,6 +11,7 @@ mod eviction;
 mod failover;
 mod faults;
 mod foreign_keys;
+mod forgetting;
 mod line;
 mod many_resources;
 mod pool_line;

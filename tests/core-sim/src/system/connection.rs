@@ -29,7 +29,7 @@ impl Connection {
         (self.run == Some(server.restarts())).then_some(self.connected_at)
     }
 
-    pub(crate) const fn on_refused(&mut self, local: Instant) {
+    pub(crate) fn on_refused(&mut self, local: Instant) {
         self.guard.on_not_serving(local);
     }
 

@@ -1,8 +1,13 @@
 //! The scripts of the second step, a take-over and a restore, on each state of the lock and the counter.
 
+use std::time::Duration;
+
 use redis::{Client, cmd};
-use redlock_core::{FencingToken, Instant, MemoryNode, MemoryScript, Override, Reply, script};
-use redlock_tests::harness::{shared_primaries, unique};
+use redlock_core::{
+    CommandExtras, FencingToken, Instant, MemoryNode, MemoryScript, OtherHolders, Override, Reply,
+    script,
+};
+use redlock_tests::harness::{own_servers, shared_primaries, unique};
 
 use super::step::{Lifetime, Name, Value, What};
 
@@ -106,6 +111,71 @@ fn every_override_on_every_state() {
                     "{overridden:?} on {state:?}"
                 );
                 cmd("DEL").arg(key).exec(&mut connection).unwrap();
+            }
+        }
+    }
+}
+
+#[test]
+fn restore_treats_the_keys_of_other_holders_as_its_model_does() {
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
+    let mut connection = servers[0].connection();
+    let now = Instant::EPOCH;
+    let keys = ["{r}:first", "{r}:second", "{r}:fence"];
+    let ours = Name::Ours.token().to_hex().as_str().to_owned();
+    let [earlier, other] = ["e", "f"].map(|digit| digit.repeat(40));
+    let labelled = format!("{earlier} label");
+
+    let values = [
+        None,
+        Some(&ours[..]),
+        Some(&earlier),
+        Some(&labelled),
+        Some(&other),
+        Some("no lock"),
+    ];
+    let states = values
+        .iter()
+        .flat_map(|first| values.map(|second| [*first, second]));
+    for state in states {
+        for (counter, replaced) in [("6", ""), ("6", &earlier[..]), ("7", &earlier)] {
+            let mut model = MemoryNode::new();
+            cmd("DEL").arg(&keys).exec(&mut connection).unwrap();
+            for (key, value) in keys.iter().zip(state) {
+                if let Some(value) = value {
+                    model.set(now, key, value, Some(Duration::from_secs(600)));
+                    servers[0].set_px(key, value, Duration::from_secs(600));
+                }
+            }
+            model.set(now, keys[2], counter, None);
+            servers[0].set(keys[2], counter);
+
+            let intent = What::ProposeTime.intent(keys[2], Name::Ours, Lifetime::Minutes(1));
+            let mut extras = CommandExtras::default();
+            extras.resources = Some([keys[0].into(), keys[1].into()].into());
+            let in_memory = MemoryScript::Replace(FencingToken::new(7), replaced.to_owned());
+            let modelled = model.execute_script(now, keys[0], &intent, &extras, &in_memory, None);
+
+            let mut call = cmd("EVAL");
+            call.arg(script::RESTORE).arg(3).arg(&keys);
+            call.arg(&[&ours, "60000", "7", replaced]);
+            let case = format!("{state:?} {counter} {replaced}");
+            match (call.query(&mut connection).unwrap(), &modelled) {
+                (redis::Value::Nil, Reply::Nil) | (redis::Value::Okay, Reply::Ok) => {}
+                (redis::Value::Array(found), Reply::Array(_)) => {
+                    let tokens = OtherHolders::of(&modelled).unwrap().tokens;
+                    assert_eq!(found[0], redis::Value::BulkString(tokens.into()), "{case}");
+                }
+                (real, _) => panic!("{case}: {real:?}, and in memory {modelled:?}"),
+            }
+            for key in keys {
+                assert_eq!(
+                    servers[0].get(key).as_deref(),
+                    model.get(now, key),
+                    "{case}"
+                );
             }
         }
     }
