@@ -19,15 +19,14 @@ impl<S> NodeMachine<S> {
     /// Returns what a new connection asks its server before it is used, if anything.
     pub(crate) fn dial_query(&self, now: Instant) -> Option<DialQuery> {
         let has_guard = self.restarts.is_on();
-        let is_first = match self.server.state().info {
-            Support::Closes => return None,
-            Support::NotAsked => true,
-            Support::Works | Support::Failed | Support::Refused(_) => false,
-        };
+        let is_first = matches!(
+            self.server.state().info,
+            Support::NotAsked | Support::Closes
+        );
 
         // Without a guard, later connections ask behind their first write, which saves a round trip.
         let is_needed = has_guard || (is_first && self.needs_info());
-        if !is_needed {
+        if !is_needed || !self.server.may_query_in_dial(now) {
             return None;
         }
 
@@ -76,7 +75,7 @@ impl<S> NodeMachine<S> {
             self.update_long_guard(now, asked_at, &server);
         }
 
-        let lists_replicas = server.replication.is_some();
+        let lists_replicas = server.replication.as_ref().is_some_and(|it| it.is_primary);
         let batch = BatchId {
             generation,
             number: 0,

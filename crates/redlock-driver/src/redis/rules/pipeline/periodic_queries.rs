@@ -54,6 +54,10 @@ impl PeriodicQueries {
         self.due_at = now.saturating_add(INTERVAL);
     }
 
+    pub(super) const fn ask_behind_next_write(&mut self) {
+        self.due_at = Instant::EPOCH;
+    }
+
     /// Asks again soon, because replicas that are ruled out may be back at any time.
     pub(super) const fn hurry(&mut self, now: Instant) {
         self.due_at = now.saturating_add(SHORT_INTERVAL);

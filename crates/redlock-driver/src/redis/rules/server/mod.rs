@@ -26,6 +26,8 @@ pub(super) struct KnownServer {
     state: ServerState,
     info_from: Instant,
     wait_from: Instant,
+    /// From when a dial asks a peer again that has closed the connection at its query.
+    dial_query_from: Instant,
 }
 
 impl KnownServer {
@@ -51,6 +53,9 @@ impl KnownServer {
         if reply.wait.refusal().is_some() {
             self.wait_from = now.saturating_add(RETRY_INTERVAL);
         }
+        if reply.info == Support::Closes {
+            self.dial_query_from = now.saturating_add(RETRY_INTERVAL);
+        }
         self.state.update(reply);
     }
 
@@ -61,6 +66,12 @@ impl KnownServer {
             Support::NotAsked | Support::Closes => None,
             Support::Works | Support::Failed | Support::Refused(_) => Some(self.info_from),
         }
+    }
+
+    /// Returns whether a dial may ask the server. Two connections that break by chance look like a
+    /// proxy that closes them, so that verdict does not last.
+    pub(super) fn may_query_in_dial(&self, now: Instant) -> bool {
+        now >= self.dial_query_from
     }
 
     /// Returns from when writes may wait for a replica.
@@ -106,6 +117,21 @@ mod tests {
         server.on_dialled();
         assert_eq!(server.info_from(), Some(Instant::EPOCH));
         assert_eq!(server.wait_from(), Instant::EPOCH);
+    }
+
+    #[test]
+    fn peer_that_has_closed_the_connection_is_asked_by_a_dial_after_a_minute() {
+        let reply = ServerState {
+            info: Support::Closes,
+            ..ServerState::default()
+        };
+        let mut server = KnownServer::default();
+        server.on_reply(at(5), reply);
+        server.on_dialled();
+
+        assert_eq!(server.info_from(), None);
+        assert!(!server.may_query_in_dial(at(60_004)));
+        assert!(server.may_query_in_dial(at(60_005)));
     }
 
     #[test]

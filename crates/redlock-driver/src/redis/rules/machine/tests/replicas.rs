@@ -113,3 +113,13 @@ fn permission_that_is_granted_later_counts_from_the_next_dial() {
         assert_eq!(node.server.take_count("WAIT"), 1, "{command}");
     }
 }
+
+#[test]
+fn first_write_after_a_promotion_on_the_same_connection_is_confirmed() {
+    let mut node = Node::new("role:slave");
+    node.call(delete(1, 0)).unwrap();
+
+    node.server.set(&format!("role:master {REPLICA}"));
+    assert_eq!(node.call(set(1, 0)), Ok(Reply::Ok));
+    assert_eq!(node.server.take_count("WAIT"), 1);
+}
