@@ -47,6 +47,7 @@ listed! {
         Quarantined,
         HolderWithLabel,
         NotReplicated,
+        Evicting,
         WaitFails,
         Lost,
         NotExtended,

@@ -8,6 +8,7 @@ mod choices;
 mod clients;
 mod cluster;
 mod coverage;
+mod defaults;
 mod fleet;
 mod logs;
 mod overload;

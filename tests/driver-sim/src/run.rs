@@ -10,6 +10,8 @@ use crate::clients::recovery::{
     acquire_free_resource, hand_over, leave_useless_connections, report_frozen_node, wait_in_line,
 };
 use crate::coverage::{Situation, counted};
+use crate::defaults::faults::may_refuse_old_eviction;
+use crate::defaults::{self, Deployment, Workload};
 use crate::scenario::{Feature, Scenario};
 use crate::world::faults::disturb_nodes;
 use crate::world::handle::{World, pause};
@@ -17,13 +19,13 @@ use crate::world::runtime::{Simulated, manager};
 use crate::world::state::{BACKGROUND_PAUSE, RECOVERY, Report};
 
 pub(crate) fn run(seed: u64, traces: bool) -> Report {
-    let mut choices = Choices::new(seed);
-    simulate(
-        Scenario::choose(seed, &mut choices),
-        choices,
-        traces,
-        phases,
-    )
+    let (scenario, choices) = random_scenario(seed);
+    simulate(scenario, choices, traces, phases)
+}
+
+/// Chooses a scenario with plain URLs.
+pub(crate) fn random_scenario(seed: u64) -> (Scenario, Choices) {
+    defaults::alternate(seed, Deployment::Plain, Workload::Locks, Scenario::choose)
 }
 
 /// Runs `phases` in the world of this scenario.
@@ -61,6 +63,15 @@ pub(crate) fn block_on<T>(future: LocalBoxFuture<'_, T>) -> T {
 const LONGEST_RUN: Millis = 3_600_000;
 
 pub(crate) async fn phases(world: World, mut choices: Choices) {
+    let open = call_among_faults(&world, &mut choices).await;
+    check_after_faults(&world, open, choices).await;
+}
+
+/// Begins the faults, and runs all callers. Returns the managers that are still open.
+pub(crate) async fn call_among_faults(
+    world: &World,
+    choices: &mut Choices,
+) -> Vec<(usize, Manager<Simulated>)> {
     let scenario = &world.scenario;
     scenario
         .features
@@ -69,14 +80,13 @@ pub(crate) async fn phases(world: World, mut choices: Choices) {
     if scenario.clients.len() == 64 {
         world.count(Situation::SixtyFourClients.name());
     }
-    if scenario.has_replicas {
+    if scenario.has_replicas && !scenario.has_default_settings() {
         world.state().spread_counters();
     }
     world.spawn(disturb_nodes(world.clone(), choices.split()));
     let clients =
-        (0..scenario.clients.len()).map(|client| run_client(&world, client, choices.split()));
-    let open: Vec<_> = join_all(clients).await.into_iter().flatten().collect();
-    check_after_faults(&world, open, choices).await;
+        (0..scenario.clients.len()).map(|client| run_client(world, client, choices.split()));
+    join_all(clients).await.into_iter().flatten().collect()
 }
 
 /// Ends the faults, and checks that these managers work again and leave nothing behind.
@@ -91,6 +101,14 @@ pub(crate) async fn check_after_faults(
 
     pause(scenario.restart_guard.unwrap_or(0)).await;
     (0..scenario.nodes).for_each(|node| world.state().remove_locks(node));
+    if may_refuse_old_eviction(world) {
+        for (_, manager) in &open {
+            drop(manager.lock(scenario.resources[0]).try_acquire().await);
+            pause(scenario.timeout).await;
+        }
+        pause(scenario.ttl).await;
+    }
+
     for (client, manager) in open.iter().take(4) {
         acquire_free_resource(world, *client, manager).await;
     }

@@ -10,6 +10,7 @@ use redlock_core::{Config, Renewal, quorum};
 use crate::choices::{Choices, Millis, duration};
 use crate::clients::steady::Habit;
 use crate::coverage::{changed_settings, listed};
+use crate::defaults::faults::{FaultGroup, ServerFault};
 use crate::world::sentinel::SentinelAccess;
 use crate::world::slowness::Slowness;
 
@@ -37,7 +38,7 @@ pub(crate) struct Scenario {
     /// The shortest ttl that a lock has. The longest is twice as long.
     pub(crate) ttl: Millis,
     pub(crate) restart_guard: Option<Millis>,
-    /// Each server has a replica, which must confirm the writes of all clients.
+    /// Each server has a replica, which must confirm the writes of all clients: by default, or by `replicas`.
     pub(crate) has_replicas: bool,
     /// With `has_replicas`, each server has another one, which must confirm too. It is never behind, and never promoted.
     pub(crate) has_second_replica: bool,
@@ -49,6 +50,10 @@ pub(crate) struct Scenario {
     pub(crate) splits_bytes: bool,
     /// Tasks that are ready run in random order.
     pub(crate) shuffles_tasks: bool,
+    /// Set in a scenario for the default settings.
+    pub(crate) fault_group: Option<FaultGroup>,
+    /// If there are any, they take the place of the operations of sentinels and clusters.
+    pub(crate) server_faults: Vec<ServerFault>,
     pub(crate) faulty_nodes: Vec<usize>,
     pub(crate) node_faults: Vec<NodeFault>,
     pub(crate) command_faults: Vec<CommandFault>,
@@ -215,6 +220,8 @@ impl Scenario {
             expires_lazily: seed.is_multiple_of(4),
             splits_bytes: choices.one_in(8),
             shuffles_tasks: choices.one_in(2),
+            fault_group: None,
+            server_faults: Vec::new(),
             faulty_nodes: if focus.is_some() || has_failovers || choices.one_in(2) {
                 (0..nodes).collect()
             } else {
@@ -247,6 +254,10 @@ impl Scenario {
         self.features.contains(&feature)
     }
 
+    pub(crate) const fn has_default_settings(&self) -> bool {
+        self.fault_group.is_some()
+    }
+
     pub(crate) const fn quorum(&self) -> usize {
         quorum(self.nodes)
     }
@@ -259,6 +270,17 @@ impl Scenario {
     pub(crate) fn renewal(&self, choices: &mut Choices) -> Renewal {
         let interval = choices.span(self.timeout / 2..=2 * self.timeout);
         choices.one_of(&[Renewal::ThirdOfTtl, interval.into(), interval.into()])
+    }
+
+    /// Chooses for how long a step of a holder's work may last.
+    pub(crate) fn longest_work(&self, choices: &mut Choices) -> Millis {
+        let timeout = self.timeout;
+        if self.server_faults.is_empty() {
+            return choices.one_of(&[timeout / 5, timeout, 3 * timeout, 10 * timeout]);
+        }
+
+        // The work must outlast a guard or a failover, and reach the default renewal.
+        choices.one_of(&[timeout / 5, 3 * timeout, 10 * timeout, 30 * timeout])
     }
 
     /// Chooses a span for `hold_at_least`: shorter than the work, longer than that, or longer than the ttl.
@@ -311,7 +333,7 @@ impl Scenario {
             .retry_delay(choices.span(timeout / 4..=2 * timeout))
             .drift_factor(choices.one_of(&[0.0, 0.01, 0.1]))
             .replicas(self.replicas())
-            // No simulated server evicts, so this only decides whether a dial asks for `INFO`.
+            // No server of such a scenario evicts, so this only decides whether a dial asks for `INFO`.
             .allow_eviction(self.ttl.is_multiple_of(2))
             .repair(choices.one_in(2))
             .wake_on_release(!choices.one_in(3))
@@ -366,6 +388,9 @@ impl fmt::Display for Scenario {
             "faults at nodes {faulty_nodes:?}: {node_faults:?} {command_faults:?}, focus {:?}",
             self.focus
         )?;
+        if let Some(group) = self.fault_group {
+            writeln!(f, "default settings, {group:?}: {:?}", self.server_faults)?;
+        }
         writeln!(f, "{:?}", self.slowness)?;
         for (
             number,

@@ -5,13 +5,14 @@ use std::fs::{self, File};
 use std::io::Write as _;
 
 use crate::coverage::{Coverage, Situation, methods, settings};
+use crate::defaults::{self, Workload};
 use crate::run::run;
 use crate::scenario::{CommandFault, Feature, NodeFault};
 use crate::world::digest::Digest;
 use crate::world::protocol::Script;
 use crate::world::state::Report;
 
-const DEFAULT_SEEDS: u64 = 400;
+const DEFAULT_SEEDS: u64 = 800;
 /// How many times as many seeds run with `REDLOCK_LONG`.
 const LONG_FACTOR: u64 = 25;
 
@@ -132,6 +133,7 @@ fn expected() -> impl Iterator<Item = &'static str> {
                 .map(|script| script.name()),
         )
         .chain(NodeFault::ALL.iter().map(|fault| fault.name()))
+        .chain(defaults::expected(Workload::Locks))
         .chain(CommandFault::ALL.iter().map(|fault| fault.name()))
         .chain(Situation::ALL.iter().map(|situation| situation.name()))
 }

@@ -50,7 +50,12 @@ impl State {
                 keys.get(self.instant(), COUNTER)
                     .is_some_and(|counter| counter.parse::<u64>().unwrap() >= number)
             };
-            let nodes = self.count_nodes(|node| self.copies(node, COUNTER).all(has_counted));
+            // With the default settings, the clocks keep the order if the counter is lost.
+            let has_lost_counter =
+                |node| self.scenario.has_default_settings() && self.has_forgotten(node, token);
+            let nodes = self.count_nodes(|node| {
+                self.copies(node, COUNTER).all(has_counted) || has_lost_counter(node)
+            });
             let message = format_args!("only {nodes} nodes keep a counter of {number}, for {name}");
             self.require("fencing", nodes >= self.scenario.quorum(), message);
         }
@@ -80,8 +85,29 @@ impl State {
 
     /// Whether the caller of a lease counts as its holder. A blocked client has no task that could end the work at the expiry.
     fn is_held(&self, lease: &LeaseRecord) -> bool {
+        // No client can keep a rival from a server that is flushed. `check_holders_are_told` has the
+        // bound of that overlap.
+        let is_flushed = Some(lease.granted_at) <= self.history.flushed_at;
+
         lease.ended_at.is_none()
+            && !is_flushed
             && (self.now < lease.valid_until || !self.is_client_blocked(lease.client))
+    }
+
+    /// Checks that no caller works under a lease from before the last flush.
+    pub(crate) fn check_holders_are_told(&mut self) {
+        let is_untold = |lease: &LeaseRecord| {
+            lease.ended_at.is_none() && Some(lease.granted_at) < self.history.flushed_at
+        };
+        let untold = self.history.leases.iter().find(|(_, it)| is_untold(it));
+
+        if let Some(name) = untold.map(|(token, _)| Short(*token)) {
+            self.require(
+                "told",
+                false,
+                format_args!("{name} is flushed, and is in use"),
+            );
+        }
     }
 
     /// Checks that a majority keeps a lease for as long as it says that it is valid.

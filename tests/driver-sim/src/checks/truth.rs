@@ -8,6 +8,7 @@ use redlock_core::{
 use super::call::{Call, LockKind, overlap};
 use crate::choices::{Millis, millis};
 use crate::coverage::Situation;
+use crate::defaults::faults::FaultGroup;
 use crate::scenario::ConnectionKind;
 use crate::world::history::{Executed, Role, Short};
 use crate::world::state::State;
@@ -107,8 +108,15 @@ impl State {
             LossReason::RenewalFailed => is_disturbed,
             // A majority has the keys of a valid lease, unless nodes have forgotten them.
             LossReason::Refused => {
-                self.now >= valid_until
-                    || self.count_nodes(|node| self.has_forgotten(node, token)) > 0
+                let is_forgotten = self.count_nodes(|node| self.has_forgotten(node, token)) > 0;
+
+                // A release may reach a restarted server before the restore.
+                let is_in_use = self.history.leases[&token]
+                    .ended_at
+                    .is_none_or(|at| at == self.now);
+                let must_be_restored =
+                    is_in_use && self.scenario.fault_group == Some(FaultGroup::Restarts);
+                self.now >= valid_until || (is_forgotten && !must_be_restored)
             }
             _ => false,
         };
@@ -143,6 +151,10 @@ impl State {
                 CauseKind::NotReplicated => {
                     self.count(Situation::NotReplicated.name());
                     self.is_disturbed(client, node, since)
+                }
+                CauseKind::Evicting => {
+                    self.count(Situation::Evicting.name());
+                    self.has_evicted() && self.is_disturbed(client, node, since)
                 }
                 // An attempt may have less time than a reply takes. `check_reason` judges what follows from that.
                 CauseKind::Timeout => true,

@@ -209,7 +209,6 @@ impl Holder {
     }
 
     async fn steps(&mut self, held: &impl Held) {
-        let timeout = self.world.scenario.timeout;
         for _ in 0..if self.work.is_some() {
             1
         } else {
@@ -220,9 +219,7 @@ impl Holder {
             } else if self.world.scenario.has(Feature::Extend) && self.choices.one_in(2) {
                 self.extend(held).await;
             } else {
-                let longest =
-                    self.choices
-                        .one_of(&[timeout / 5, timeout, 3 * timeout, 10 * timeout]);
+                let longest = self.world.scenario.longest_work(&mut self.choices);
                 pause(self.choices.within(0..=longest)).await;
             }
             self.read_validity(held);

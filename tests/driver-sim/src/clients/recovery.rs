@@ -118,10 +118,7 @@ pub(crate) async fn report_frozen_node(world: &World, client: usize, manager: &M
     let span = 3 * timeout + 2 * millis(manager.config().operation_timeout());
     {
         let mut state = world.state();
-        let server = state
-            .clusters
-            .first()
-            .map_or(0, |cluster| cluster.owners[0]);
+        let server = state.primary();
         state.disturb_node(0, world.now() + span);
         state.freeze(server, span);
     }
@@ -261,6 +258,10 @@ pub(crate) async fn wait_in_line(
 /// Makes a lock whose leases neither end early nor stay after their release.
 fn plain_lock(world: &World, manager: &Manager<Simulated>) -> Lock<Simulated> {
     let scenario = &world.scenario;
+    if scenario.has_default_settings() {
+        return manager.lock(scenario.resources[0]);
+    }
+
     let settings = Config::builder()
         .replicas(scenario.replicas())
         .ttl(duration(scenario.ttl))

@@ -9,6 +9,7 @@ use redlock_driver::{Config, Error, Lock};
 
 use crate::choices::{Choices, Millis, duration};
 use crate::coverage::Situation;
+use crate::defaults::{self, Deployment, Workload};
 use crate::run::{self, simulate};
 use crate::scenario::{Client, ConnectionKind, Scenario};
 use crate::seeds::run_seeds;
@@ -28,8 +29,7 @@ const RESOURCES: &[&str] = &[
 #[test]
 fn random_calls_pass_all_checks() {
     let run = |seed, traces| {
-        let mut choices = Choices::new(seed);
-        let scenario = on_cluster(Scenario::choose(seed, &mut choices), &mut choices);
+        let (scenario, choices) = random_scenario(seed);
         simulate(scenario, choices, traces, run::phases)
     };
     let waking = [Situation::WokenByRelease, Situation::ServedInOrder].map(Situation::name);
@@ -37,12 +37,13 @@ fn random_calls_pass_all_checks() {
     run_seeds(
         "cluster-calls",
         run,
-        60,
+        120,
         Redirect::ALL
             .iter()
             .map(|redirect| redirect.name())
             .chain(events)
-            .chain(waking),
+            .chain(waking)
+            .chain(defaults::expected(Workload::Locks)),
     );
 }
 
@@ -206,6 +207,12 @@ fn cluster_that_works_is_asked_twice_in_twenty_seconds() {
 }
 
 const HOUR: Millis = 3_600_000;
+
+/// Chooses a scenario on a cluster.
+pub(crate) fn random_scenario(seed: u64) -> (Scenario, Choices) {
+    let draw = |seed, choices: &mut Choices| on_cluster(Scenario::choose(seed, choices), choices);
+    defaults::alternate(seed, Deployment::Cluster, Workload::Locks, draw)
+}
 
 /// Puts the clients of a scenario on a cluster.
 pub(crate) fn on_cluster(mut scenario: Scenario, choices: &mut Choices) -> Scenario {

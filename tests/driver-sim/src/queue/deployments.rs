@@ -1,17 +1,14 @@
 //! Runs the queue behind sentinels and on a cluster, and checks that an idle worker gets an item when it is due.
 
-use std::iter::repeat_with;
-
 use futures_util::future::join;
 use redlock_claims::Claims;
 
-use super::{phases, scenario};
-use crate::choices::{Choices, duration};
-use crate::cluster::on_cluster;
+use super::{phases, random_scenario};
+use crate::choices::duration;
+use crate::defaults::Deployment;
 use crate::run::simulate;
-use crate::scenario::{ConnectionKind, Scenario};
+use crate::scenario::ConnectionKind;
 use crate::seeds::run_seeds;
-use crate::sentinel::behind_sentinels;
 use crate::world::cluster::Redirect;
 use crate::world::handle::{World, pause};
 use crate::world::queue::NAME;
@@ -23,34 +20,24 @@ use crate::world::state::Report;
 fn queue_passes_all_checks_behind_sentinels() {
     run_seeds(
         "sentinel-queue",
-        |seed, traces| run(seed, traces, behind_sentinels),
-        20,
+        |seed, traces| run(seed, traces, Deployment::Sentinel),
+        40,
         ["Complete", SentinelAccess::LoadBalancer.name()].into_iter(),
     );
 }
 
 #[test]
 fn queue_passes_all_checks_on_a_cluster() {
-    let run = |seed, traces| {
-        run(seed, traces, |_, scenario, choices| {
-            on_cluster(scenario, choices)
-        })
-    };
     run_seeds(
         "cluster-queue",
-        run,
-        20,
+        |seed, traces| run(seed, traces, Deployment::Cluster),
+        40,
         ["Complete", Redirect::Moved.name()].into_iter(),
     );
 }
 
-fn run(seed: u64, traces: bool, deploy: fn(u64, Scenario, &mut Choices) -> Scenario) -> Report {
-    let mut choices = Choices::new(seed);
-    // A run waits for two ttls, in which sentinels are asked and shards are probed.
-    let scenario = repeat_with(|| scenario(seed, &mut choices))
-        .find(|it| it.ttl < 10_000)
-        .unwrap();
-    let scenario = deploy(seed, scenario, &mut choices);
+fn run(seed: u64, traces: bool, deployment: Deployment) -> Report {
+    let (scenario, choices) = random_scenario(seed, deployment);
     simulate(scenario, choices, traces, async |world, choices| {
         phases(world.clone(), choices).await;
         wait_for_item_that_is_due_later(&world).await;

@@ -3,6 +3,7 @@
 mod deployments;
 mod worker;
 
+use std::iter::repeat_with;
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::join_all;
@@ -11,6 +12,8 @@ use redlock_core::{Config, Renewal};
 
 use self::worker::{HeldBack, Ledger, Worker};
 use crate::choices::{Choices, duration};
+use crate::defaults::faults::may_refuse_old_eviction;
+use crate::defaults::{self, Deployment, Workload};
 use crate::run::{check_no_leak, end_faults, simulate};
 use crate::scenario::{CommandFault, Feature, NodeFault, Scenario};
 use crate::seeds::run_seeds;
@@ -27,9 +30,10 @@ fn queue_passes_all_checks() {
     run_seeds(
         "queue",
         run,
-        100,
+        200,
         scripts
             .chain(held_back)
+            .chain(defaults::expected(Workload::Queue))
             .chain(CommandFault::ALL.iter().map(|fault| fault.name())),
     );
 }
@@ -38,8 +42,23 @@ fn queue_passes_all_checks() {
 const ATTEMPTS: u32 = 2;
 
 fn run(seed: u64, traces: bool) -> Report {
-    let mut choices = Choices::new(seed);
-    simulate(scenario(seed, &mut choices), choices, traces, phases)
+    let (scenario, choices) = random_scenario(seed, Deployment::Plain);
+    simulate(scenario, choices, traces, phases)
+}
+
+/// Chooses a scenario for a queue.
+pub(crate) fn random_scenario(seed: u64, deployment: Deployment) -> (Scenario, Choices) {
+    let draw = |seed, choices: &mut Choices| {
+        if deployment == Deployment::Plain {
+            return scenario(seed, choices);
+        }
+
+        // A run waits for two ttls, in which sentinels are asked and shards are probed.
+        let mut scenarios = repeat_with(|| scenario(seed, choices));
+        let scenario = scenarios.find(|it| it.ttl < 10_000).unwrap();
+        deployment.deploy(seed, scenario, choices)
+    };
+    defaults::alternate(seed, deployment, Workload::Queue, draw)
 }
 
 fn scenario(seed: u64, choices: &mut Choices) -> Scenario {
@@ -86,6 +105,15 @@ async fn phases(world: World, mut choices: Choices) {
         format_args!("{counts:?}"),
     );
 
+    if may_refuse_old_eviction(&world) {
+        for worker in &open {
+            _ = worker
+                .queue
+                .add(&format!("late{}", worker.client), [0])
+                .await;
+        }
+    }
+
     pause(2 * scenario.ttl).await;
     open[0].drain().await;
     let counts @ Counts {
@@ -102,9 +130,10 @@ async fn phases(world: World, mut choices: Choices) {
     );
     let mut lost = ledger.lock().unwrap().lost();
     lost.retain(|(id, _)| !world.state().servers[0].queue.deletable.contains(id));
+    let has_lost_data = world.state().has_lost_data();
     world.state().require(
         "loss",
-        lost.is_empty(),
+        lost.is_empty() || has_lost_data,
         format_args!("no worker has completed {lost:?}"),
     );
 

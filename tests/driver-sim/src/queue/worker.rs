@@ -279,9 +279,10 @@ impl Worker {
             "client {}: complete of {version:?} = {completed:?}",
             self.client
         ));
+        let has_lost_data = state.has_lost_data();
         state.require(
             "once",
-            !is_second,
+            !is_second || has_lost_data,
             format_args!("{version:?} is completed twice"),
         );
         state.check_duration(
@@ -351,9 +352,10 @@ impl Worker {
             format_args!("{version:?}: {fence} after {before:?}"),
         );
         let is_done = ledger.completed.get(&version) == Some(&true);
+        let has_lost_data = state.has_lost_data();
         state.require(
             "once",
-            !is_done,
+            !is_done || has_lost_data,
             format_args!("{version:?} was completed, and is handed out again"),
         );
         state.require(

@@ -11,6 +11,7 @@ use std::iter::repeat_with;
 use self::operations::{Deployment, Operation};
 use crate::choices::Choices;
 use crate::coverage::Situation;
+use crate::defaults::{self, Workload};
 use crate::run::{self, simulate};
 use crate::scenario::{CommandFault, ConnectionKind, NodeFault, Scenario};
 use crate::seeds::run_seeds;
@@ -20,13 +21,7 @@ use crate::world::sentinel::{SENTINELS, SentinelAccess};
 #[test]
 fn random_calls_pass_all_checks() {
     let run = |seed, traces| {
-        let mut choices = Choices::new(seed);
-        // Here a promoted replica has the id of its primary, so a restart guard would see no failover.
-        let mut scenarios = repeat_with(|| Scenario::choose(seed, &mut choices));
-        let scenario = scenarios
-            .find(|scenario| scenario.restart_guard.is_none())
-            .unwrap();
-        let scenario = behind_sentinels(seed, scenario, &mut choices);
+        let (scenario, choices) = random_scenario(seed);
         simulate(scenario, choices, traces, run::phases)
     };
     let access = SentinelAccess::ALL.iter().map(|access| access.name());
@@ -36,9 +31,26 @@ fn random_calls_pass_all_checks() {
     run_seeds(
         "sentinel-calls",
         run,
-        50,
-        faults.chain(waking).chain(access).chain(failovers),
+        100,
+        faults
+            .chain(waking)
+            .chain(access)
+            .chain(failovers)
+            .chain(defaults::expected(Workload::Locks)),
     );
+}
+
+/// Chooses a scenario behind sentinels.
+pub(crate) fn random_scenario(seed: u64) -> (Scenario, Choices) {
+    let draw = |seed, choices: &mut Choices| {
+        // Here a promoted replica has the id of its primary, so a restart guard would see no failover.
+        let mut scenarios = repeat_with(|| Scenario::choose(seed, choices));
+        let scenario = scenarios
+            .find(|scenario| scenario.restart_guard.is_none())
+            .unwrap();
+        behind_sentinels(seed, scenario, choices)
+    };
+    defaults::alternate(seed, defaults::Deployment::Sentinel, Workload::Locks, draw)
 }
 
 /// Puts the clients of a scenario behind sentinels.
@@ -67,6 +79,13 @@ pub(crate) fn behind_sentinels(
         }
     }
     scenario
+}
+
+/// Plays the first failover of a run, which loses the writes that no replica has confirmed.
+pub(crate) async fn replace_frozen_primary(world: &World, choices: &mut Choices) {
+    let mut deployment = Deployment::new(world, 0);
+    deployment.play(Operation::FrozenPrimary, choices).await;
+    deployment.tidy_up().await;
 }
 
 /// Plays random operations, beside the other faults, for as long as faults begin.

@@ -10,16 +10,22 @@ use crate::scenario::Scenario;
 use crate::several::setup::{HOUR, attempts, hold, names, simulate, simulate_with, timed};
 use crate::world::handle::{World, pause};
 use crate::world::history::Role;
+use crate::world::link::Link;
 
 /// Returns the most commands that one node has executed for a client.
 fn commands(world: &World, client: usize) -> u64 {
+    most_at_one_node(world, client, |link| link.executed)
+}
+
+/// Adds up a figure of the client's links to each node, and returns the highest sum.
+fn most_at_one_node(world: &World, client: usize, figure: fn(&Link) -> u64) -> u64 {
     let state = world.state();
     let at = |node| {
         state
             .links
             .iter()
             .filter(|it| (it.client, it.node) == (client, node))
-            .map(|it| it.executed)
+            .map(figure)
             .sum()
     };
     (0..world.scenario.nodes).map(at).max().unwrap()
@@ -37,7 +43,12 @@ fn standby_is_quiet_and_takes_over_after_a_release_or_an_expiry() {
                 .unwrap();
             let holder = async {
                 pause(240_000).await;
-                let sent = commands(world, 1);
+                let sent = most_at_one_node(world, 1, |it| it.executed - it.periodic_infos);
+
+                // An `INFO` follows an attempt, at most once in 8 s.
+                let infos = most_at_one_node(world, 1, |it| it.periodic_infos);
+                assert!(infos <= 240 / 8, "{infos} times");
+
                 if is_released {
                     lease.release().await.unwrap();
                 } else {

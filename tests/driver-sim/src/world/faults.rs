@@ -6,12 +6,17 @@ use super::cluster::events::{ClusterEvent, DOWN_AFTER_PROMOTION, play};
 use super::handle::{World, pause};
 use super::state::State;
 use crate::choices::{Choices, Millis, duration};
+use crate::defaults::faults::disturb_server;
 use crate::scenario::{COUNTER, NodeFault};
 use crate::sentinel::operate;
 
 /// Begins a few faults, at random times.
 pub(crate) async fn disturb_nodes(world: World, mut choices: Choices) {
     let scenario = &world.scenario;
+    if !scenario.server_faults.is_empty() {
+        return disturb_server(&world, &mut choices).await;
+    }
+
     if scenario.sentinels.is_some() {
         world.spawn(operate(world.clone(), choices.split()));
     }
@@ -158,13 +163,19 @@ impl State {
         }
     }
 
-    fn restart(&mut self, node: usize, at: Millis) {
-        let server = &mut self.servers[node];
+    /// Stops a server, which starts again at this time with its keys.
+    pub(crate) fn restart(&mut self, number: usize, at: Millis) {
+        let node = self.node_of(number);
+        self.servers[node].lines.restart_empty();
+        self.faults_end_at = self.faults_end_at.max(at);
+
+        let server = &mut self.servers[number];
         server.memory.restart_with_data();
-        server.lines.restart_empty();
         server.scripts.clear();
+        server.cache.on_restart();
         (server.down_until, server.started_at) = (at, Some(at));
-        self.cut_all(node);
+        self.cut_all(number);
+
         // A server tells its uptime in whole seconds.
         self.disturb_node(
             node,

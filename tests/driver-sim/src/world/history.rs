@@ -23,6 +23,8 @@ pub(crate) struct History {
     /// The whole value that the first command with each token had.
     pub(crate) values: BTreeMap<Token, String>,
     pub(crate) reads: Vec<Read>,
+    /// When a server has last executed `FLUSHDB`.
+    pub(crate) flushed_at: Option<Millis>,
     /// The fencing token of the last holder of each resource.
     pub(crate) fencing: BTreeMap<Arc<str>, u64>,
 }

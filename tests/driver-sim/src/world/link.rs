@@ -22,7 +22,9 @@ pub(crate) struct Link {
     pub(crate) closed_by_client: bool,
     /// How many of its commands the server has executed.
     pub(crate) executed: u64,
-    /// Whether one of these has named a key.
+    /// How many of these were an `INFO` behind a batch.
+    pub(crate) periodic_infos: u64,
+    /// Whether any of its commands has named a key.
     pub(super) has_served: bool,
     /// When the client has last read bytes from it.
     pub(crate) read_at: Millis,
@@ -76,6 +78,11 @@ impl Link {
         self.commands.len()
     }
 
+    /// Returns whether an `INFO` is on its way.
+    pub(crate) fn carries_info(&self) -> bool {
+        self.commands.iter().any(|it| it.words[0] == "INFO")
+    }
+
     /// Whether a command with this token is on its way.
     pub(crate) fn carries(&self, token: Token) -> bool {
         self.commands
@@ -123,6 +130,8 @@ pub(super) enum Event {
     Reset(usize),
     /// The replica of this node takes its place.
     Failover(usize),
+    /// The replica of this server gets all writes.
+    Synchronize(usize),
     /// A tracked key of this node may have expired.
     Expire(usize, String),
 }

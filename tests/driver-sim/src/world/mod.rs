@@ -1,20 +1,23 @@
 //! Everything around the library: time, tasks, the network and the servers.
 
 mod blocking;
+pub(crate) mod cache;
 pub(crate) mod capacity;
 pub(crate) mod cluster;
+mod data_loss;
 pub(crate) mod digest;
 pub(crate) mod faults;
 pub(crate) mod handle;
 pub(crate) mod history;
+mod info;
 mod line;
-mod link;
+pub(crate) mod link;
 mod network;
 pub(crate) mod pods;
 pub(crate) mod protocol;
 pub(crate) mod queue;
 mod reconnects;
-mod replica;
+pub(crate) mod replica;
 pub(crate) mod runtime;
 pub(crate) mod sentinel;
 mod server;

@@ -10,6 +10,7 @@ use super::link::{Event, Link, LinkKind, SentCommand};
 use super::protocol::{Readable, Script};
 use super::state::{BACKGROUND_PAUSE, State};
 use crate::choices::Millis;
+use crate::defaults::gaps::Gap;
 use crate::scenario::{CommandFault, Focus};
 
 impl State {
@@ -85,7 +86,7 @@ impl State {
 
             // A call that has waited for the query of a dial may begin again when a reply to that arrives.
             let contains = |text: &[u8]| bytes.windows(text.len()).any(|part| part == text);
-            if contains(b"run_id:") || contains(b"redlock: open") {
+            if contains(b"redlock: open") {
                 self.delayed_until = self.delayed_until.max(at);
             }
             self.schedule(at, Event::Deliver(link, bytes));
@@ -109,6 +110,7 @@ impl State {
             match due.remove() {
                 Event::Serve(link) => self.serve(link),
                 Event::Failover(node) => self.fail_over(node),
+                Event::Synchronize(server) => self.synchronize(server),
                 Event::Deliver(link, bytes) => {
                     self.links[link].unread.extend_from_slice(&bytes);
                     readers.extend(self.links[link].reader.take());
@@ -188,6 +190,12 @@ impl State {
         if !self.has_faults || link.is_silent || !is_faulty {
             return None;
         }
+
+        let is_spared = scenario.has_default_settings() && may_repeat_query(link, words);
+        if is_spared && Gap::DialBreaksTwice.is_open() {
+            return None;
+        }
+
         let focused: &[_] = match scenario
             .focus
             .and_then(|focus| Some((focus, Script::of(words)?)))
@@ -267,6 +275,9 @@ impl State {
             self.reply(link, reply);
 
             let replied_at = self.links[link].last_reply_at;
+            if self.asks_for_run(link, &command.words) && !self.links[link].is_cut {
+                self.delayed_until = self.delayed_until.max(replied_at);
+            }
             if replied_at >= command.written_at + self.scenario.timeout {
                 let late_reply = command.written_at..replied_at;
                 self.links[link].late_replies.push(late_reply);
@@ -370,4 +381,11 @@ impl State {
         self.faults_end_at = self.faults_end_at.max(until);
         self.disturb(self.links[link].client, self.links[link].node, until);
     }
+}
+
+/// Returns whether a command may be the second try of a dial to ask its server about itself. That
+/// follows the handshake and one command with a key.
+fn may_repeat_query(link: &Link, words: &[String]) -> bool {
+    let is_query = words == ["INFO"] || Script::of(words) == Some(Script::Mark);
+    is_query && (1..=4).contains(&link.executed)
 }

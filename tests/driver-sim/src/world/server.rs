@@ -61,19 +61,15 @@ impl State {
             [name, ..] if server.forbidden.contains(&name) => no_permission(name),
             ["AUTH", ..] => encode(&Reply::Ok),
             ["HELLO", "3", ..] => "%1\r\n+proto\r\n:3\r\n".to_owned(),
-            ["INFO"] | ["INFO", "server"] => {
+            ["INFO", ref sections @ ..] => {
                 // A call whose last attempt has waited for this query begins again.
-                let waits_until = self.now + self.scenario.timeout;
-                self.delayed_until = self.delayed_until.max(waits_until);
-
-                // Redis subtracts two readings of a clock of whole seconds.
-                let uptime = server
-                    .started_at
-                    .map_or(1_000_000, |at| self.now / 1_000 - at / 1_000);
-                bulk(&format!(
-                    "run_id:{number}-{}\r\nuptime_in_seconds:{uptime}\r\n",
-                    server.memory.restarts()
-                ))
+                if self.asks_for_run(link, &words) {
+                    let waits_until = self.now + self.scenario.timeout;
+                    self.delayed_until = self.delayed_until.max(waits_until);
+                } else {
+                    self.links[link].periodic_infos += 1;
+                }
+                self.info(link, sections)
             }
             ["CLIENT", "TRACKING", "ON"] => {
                 let tracking = &mut self.servers[node].tracking;
@@ -82,8 +78,7 @@ impl State {
                 self.links[link].tracked = Some(BTreeSet::new());
                 encode(&Reply::Ok)
             }
-            ["ROLE"] if self.now < server.read_only_until => format!("*1\r\n{}", bulk("slave")),
-            ["ROLE"] => self.role_of_primary(link),
+            ["ROLE"] => self.role(link),
             ["CLIENT", "ID"] => {
                 // This is a part of the dial too, after whose end a call may begin again.
                 let waits_until = self.now + self.scenario.timeout;
@@ -161,6 +156,16 @@ impl State {
                 encode(&self.apply(source, script, keys, arguments))
             }
             _ => panic!("the simulated server does not know this command: {words:?}"),
+        }
+    }
+
+    /// Returns whether a command is an `INFO` for which calls wait: that of a dial, or of a long
+    /// guard. The other ones follow a batch.
+    pub(super) fn asks_for_run(&self, link: usize, words: &[impl AsRef<str>]) -> bool {
+        match words {
+            [name] => name.as_ref() == "INFO" && !self.links[link].has_served,
+            [name, section] => name.as_ref() == "INFO" && section.as_ref() == "server",
+            _ => false,
         }
     }
 

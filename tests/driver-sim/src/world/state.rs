@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::task::Waker;
 
 use redlock_core::{Instant, MemoryNode, Pttl, Token};
 
+use super::cache::Cache;
 use super::cluster::{Cluster, MEMBERS};
+use super::data_loss::Disk;
 use super::digest::{Digest, Traffic};
 use super::history::History;
 use super::link::{Event, Link};
@@ -93,6 +96,10 @@ pub(crate) struct Server {
     pub(crate) forbidden: &'static [&'static str],
     pub(crate) queue: QueueState,
     pub(crate) replica: Replica,
+    pub(super) cache: Cache,
+    pub(super) disk: Disk,
+    /// The times whose writes a failover or a crash has lost.
+    pub(super) lost_writes: Vec<RangeInclusive<Millis>>,
     /// Set if it is a sentinel.
     pub(super) sentinel: Option<Sentinel>,
     pub(super) scripts: Vec<Script>,
@@ -112,6 +119,8 @@ pub(crate) struct Server {
 pub(crate) struct Report {
     /// The name of the first check that has failed, and what it saw.
     pub(crate) violation: Option<(&'static str, String)>,
+    /// The names of all checks that have failed.
+    pub(crate) failed_checks: BTreeSet<&'static str>,
     pub(crate) coverage: Coverage,
     /// All events up to the violation, if they were asked for.
     pub(crate) trace: Option<String>,
@@ -221,7 +230,12 @@ impl State {
         holds: bool,
         otherwise: fmt::Arguments<'_>,
     ) {
-        if !holds && self.report.violation.is_none() {
+        if holds {
+            return;
+        }
+
+        self.report.failed_checks.insert(check);
+        if self.report.violation.is_none() {
             self.note(format_args!("VIOLATION of {check}: {otherwise}"));
             // A command is checked before it gets its line.
             self.traces_until = self.now;
@@ -242,12 +256,12 @@ impl State {
         Some(self.now + millis(left))
     }
 
-    /// Returns where a node has this key: in its primary, and with `replicas` in the replica of that.
+    /// Returns where a node has this key: in its primary, and in a replica that must confirm.
     pub(crate) fn copies(&self, node: usize, key: &str) -> impl Iterator<Item = &MemoryNode> {
-        let replica = self
-            .scenario
-            .has_replicas
-            .then(|| self.servers[self.shard_with(node, key)].replica.keys());
+        let replica = self.replica_of(self.shard_with(node, key));
+        let must_confirm = self.scenario.has_replicas && !replica.is_optional(self.now);
+
+        let replica = must_confirm.then(|| replica.keys());
         [&self.servers[node].memory].into_iter().chain(replica)
     }
 
@@ -291,6 +305,13 @@ impl State {
         let known = &mut self.disturbed_until[client][node];
         *known = recovered_at.max(*known);
         self.trouble(until + BACKGROUND_PAUSE);
+        self.review_waits();
+    }
+
+    /// Notes that calls may be late until this time. That explains no failure.
+    pub(crate) fn expect_delays(&mut self, until: Millis) {
+        self.delayed_until = self.delayed_until.max(until);
+        self.trouble(until);
         self.review_waits();
     }
 

@@ -9,7 +9,10 @@ use std::collections::BTreeSet;
 
 use redlock_tests::harness::bulk;
 
+use super::protocol::array_of;
+use super::replica::ReplicaState;
 use super::state::State;
+use crate::choices::Millis;
 use crate::coverage::listed;
 
 /// The tags that keys begin with, and their slots.
@@ -23,6 +26,9 @@ pub(crate) const TAGS: [(&str, u16); 4] = [
 /// The servers `2n` and `2n + 1` form shard `n`. The last shard begins without a slot. The servers from this number on
 /// form a second cluster.
 pub(crate) const MEMBERS: usize = 8;
+
+/// After this silence the members take a replica for failed: the default `cluster-node-timeout`.
+const NODE_TIMEOUT: Millis = 15_000;
 
 pub(crate) struct Cluster {
     /// The primary of each tag.
@@ -124,12 +130,13 @@ impl State {
     /// Replies to a command as a member. Returns `None` if the server is to execute it as any other does.
     pub(super) fn execute_at_member(&mut self, link: usize, words: &[&str]) -> Option<String> {
         let server = self.links[link].server;
+        let shards_with_replica = match words {
+            ["CLUSTER", "SLOTS"] => self.shards_with_replica(server),
+            _ => Vec::new(),
+        };
         let cluster = self.clusters.get_mut(server / MEMBERS)?;
         let is_asking = std::mem::replace(&mut self.links[link].is_asking, words == ["ASKING"]);
-        let (host, member) = (
-            if server < MEMBERS { "member" } else { "other" },
-            server % MEMBERS,
-        );
+        let ((host, _), member) = (address_of(server), server % MEMBERS);
         let keys = match words {
             ["ASKING"] => return Some("+OK\r\n".to_owned()),
             ["CLUSTER", "SLOTS"] => {
@@ -137,7 +144,7 @@ impl State {
                 let name = if cluster.has_other_names {
                     "alias"
                 } else {
-                    host
+                    &host
                 };
                 let address = |at: usize| {
                     format!(
@@ -147,12 +154,10 @@ impl State {
                         bulk(&format!("{host}{at}"))
                     )
                 };
-                let range = |((_, slot), at)| {
-                    format!(
-                        "*4\r\n:{slot}\r\n:{slot}\r\n{}{}",
-                        address(at),
-                        address(at ^ 1)
-                    )
+                let range = |((_, slot), at): (_, usize)| {
+                    let replica = shards_with_replica[at / 2].then(|| address(at ^ 1));
+                    let fields = [format!(":{slot}\r\n"), format!(":{slot}\r\n"), address(at)];
+                    array_of(fields.into_iter().chain(replica))
                 };
                 let unknown = usize::from(cluster.unaware.contains(&member));
                 let ranges: String = TAGS
@@ -196,6 +201,31 @@ impl State {
         })
     }
 
+    /// Returns the server that has the resources of a random run, on the first node.
+    pub(crate) fn primary(&self) -> usize {
+        self.clusters.first().map_or(0, |cluster| cluster.owners[0])
+    }
+
+    /// Returns whether the other member of the server's shard is a primary.
+    pub(super) fn is_replica_in_cluster(&self, server: usize) -> bool {
+        let other = (server % MEMBERS) ^ 1;
+        let cluster = self.clusters.get(server / MEMBERS);
+        cluster.is_some_and(|cluster| cluster.owners.contains(&other))
+    }
+
+    /// Returns for each shard of the server's cluster whether `CLUSTER SLOTS` lists its replica.
+    fn shards_with_replica(&self, server: usize) -> Vec<bool> {
+        let is_listed = |primary| {
+            let replica = self.replica_of(primary);
+            let is_loading = replica.state(self.now) == Some(ReplicaState::Loading);
+            let silence = replica.silent_since(self.now).map_or(0, |at| self.now - at);
+            !is_loading && silence < NODE_TIMEOUT
+        };
+
+        let first = self.node_of(server);
+        (first..first + MEMBERS).step_by(2).map(is_listed).collect()
+    }
+
     /// Returns why a server does not execute a command on these keys, and the member that it names.
     fn redirect(
         &mut self,
@@ -234,6 +264,12 @@ impl State {
         }
         (!is_owner).then_some((Redirect::Moved, cluster.views[member][tag]))
     }
+}
+
+/// Returns the host and the port of a member.
+pub(super) fn address_of(server: usize) -> (String, u16) {
+    let host = if server < MEMBERS { "member" } else { "other" };
+    (host.to_owned(), (server % MEMBERS) as u16 + 1)
 }
 
 fn tag_of(key: &str) -> usize {

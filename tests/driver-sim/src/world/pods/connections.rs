@@ -8,8 +8,8 @@ use super::network::{Address, BALANCER, Host, Path, Pod};
 use super::sentinel::Effect;
 use crate::choices::Millis;
 use crate::world::handle::{World, pause};
+use crate::world::info::{ListedReplica, Replication};
 use crate::world::link::Event;
-use crate::world::protocol::array_of;
 use crate::world::state::State;
 
 /// How often TCP sends a dropped packet again.
@@ -80,12 +80,34 @@ impl State {
                     bulk(channel)
                 ))
             }
-            (Address::Server(pod), ["ROLE"]) => Some(self.role_at_pod(pod)),
             (Address::Server(pod), ["WAIT", ..]) if self.current_pods().servers.is_replica(pod) => {
                 Some("-ERR WAIT cannot be used with replica instances\r\n".to_owned())
             }
             (Address::Server(_), ["WAIT", ..]) => Some(format!(":{}\r\n", self.count_acks(link))),
             _ => None,
+        }
+    }
+
+    /// Returns what the server of a pod reports of its role.
+    pub(in crate::world) fn replication_at_pod(&mut self, server: usize) -> Replication {
+        let pod = address_of(server).pod();
+        let servers = &self.current_pods().servers;
+        if servers.is_replica(pod) {
+            return Replication::Replica;
+        }
+
+        let replicas = servers.acked_offsets(pod).map(|(replica, offset)| {
+            let address = Address::Server(replica);
+            ListedReplica {
+                host: address.host(),
+                port: address.port(),
+                offset,
+                silence: 0,
+            }
+        });
+        Replication::Primary {
+            offset: servers.offset(pod),
+            replicas: replicas.collect(),
         }
     }
 
@@ -152,28 +174,6 @@ impl State {
         let written = self.links[link].write_offset;
         let acked = self.current_pods().servers.acked_offsets(pod);
         acked.filter(|(_, offset)| *offset >= written).count()
-    }
-
-    fn role_at_pod(&mut self, pod: Pod) -> String {
-        let servers = &self.current_pods().servers;
-        if servers.is_replica(pod) {
-            return array_of([bulk("slave")]);
-        }
-
-        let replicas = servers.acked_offsets(pod).map(|(replica, offset)| {
-            let address = Address::Server(replica);
-            let words = [
-                address.host(),
-                address.port().to_string(),
-                offset.to_string(),
-            ];
-            array_of(words.map(|word| bulk(&word)))
-        });
-        array_of([
-            bulk("master"),
-            format!(":{}\r\n", servers.offset(pod)),
-            array_of(replicas),
-        ])
     }
 
     /// Returns where a connection leads, unless its packets are dropped.

@@ -217,6 +217,7 @@ impl State {
             std::mem::take(&mut new.scripts),
             std::mem::take(&mut new.frozen_until),
         );
+        old.replica.continue_stream_of(&new.replica);
         if let Some(keys) = keys {
             new.memory = keys;
         }

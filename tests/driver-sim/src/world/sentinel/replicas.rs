@@ -1,13 +1,16 @@
 //! The two replicas of a primary behind sentinels, as the sentinels and the primary report them.
 //!
 //! Each failover promotes the *candidate*, and the old primary becomes the next candidate when it is demoted. The *spare*
-//! confirms the writes of both primaries.
-
-use redlock_tests::harness::bulk;
+//! confirms the writes of both primaries. In a random run with the default settings it has the
+//! faults of the candidate, because real sentinels would promote a replica that is further ahead.
 
 use super::{FORMER, array};
 use crate::choices::Millis;
+use crate::world::info::ListedReplica;
+use crate::world::replica::{FIRST_OFFSET, ReplicaState};
 use crate::world::state::State;
+
+const PORT: u16 = 6379;
 
 /// What is wrong with the servers behind the sentinels.
 #[derive(Default)]
@@ -43,64 +46,78 @@ impl State {
         } else {
             "slave"
         };
+
+        let (shared_state, shared_silent_at) = if self.has_spare_like_candidate(0) {
+            let replica = self.replica_of(0);
+            (replica.state(self.now), replica.silent_since(self.now))
+        } else {
+            (None, None)
+        };
+        let has_data = shared_state != Some(ReplicaState::Loading);
+
         let is_linked = primary != self.failovers || self.has_candidate(0);
         let candidate = replica(
             &format!("primary{}", primary + 1),
             flags,
-            candidate_at,
-            is_linked,
+            candidate_at.or(shared_silent_at),
+            is_linked && has_data,
         );
         let spare = replica(
             "spare",
             "slave",
-            spare_at.or(self.replicas.spare_frozen_at),
-            true,
+            spare_at
+                .or(self.replicas.spare_frozen_at)
+                .or(shared_silent_at),
+            has_data,
         );
         format!("*2\r\n{candidate}{spare}")
     }
 
-    /// Whether the command before `next` in the queue of a link, if it is a `WAIT`, stands in for a sentinel. Otherwise it is
-    /// that of the setting `replicas`.
-    pub(in crate::world) fn is_check(&self, link: usize, next: usize) -> bool {
-        let link = &self.links[link];
-        let is_followed = link
-            .commands
-            .get(next)
-            .map_or(link.is_silent, |it| it.words[0] == "ROLE");
-        self.scenario.sentinels.is_some() && (is_followed || !self.scenario.has_replicas)
-    }
-
     /// Returns when each replica that is connected to the server of a link has the writes of that link.
-    pub(in crate::world) fn connected_replicas(&self, link: usize) -> Vec<(String, Millis)> {
+    pub(in crate::world) fn confirmation_times_behind_sentinels(&self, link: usize) -> Vec<Millis> {
         let server = self.links[link].server;
-        let candidate = (
-            format!("primary{}", self.failovers + 1),
-            self.confirms_at(link),
-        );
-        let spare = (
-            "spare".to_owned(),
-            self.replicas.spare_frozen_at.map_or(0, |_| Millis::MAX),
-        );
-        let has_spare = server != FORMER || !self.replicas.is_former_alone;
-        self.has_candidate(server)
-            .then_some(candidate)
-            .into_iter()
-            .chain(has_spare.then_some(spare))
-            .collect()
+        let candidate = self.confirms_at(link);
+        let spare = match self.replicas.spare_frozen_at {
+            Some(_) => Millis::MAX,
+            None if self.has_spare_like_candidate(server) => candidate,
+            None => 0,
+        };
+
+        let candidate = self.has_candidate(server).then_some(candidate);
+        let spare = self.has_spare(server).then_some(spare);
+        candidate.into_iter().chain(spare).collect()
     }
 
-    /// Returns the reply of a primary to `ROLE`.
-    pub(in crate::world) fn role_of_primary(&self, link: usize) -> String {
-        let replicas = self.connected_replicas(link);
-        let entry = |(host, at): &(String, _)| {
-            array(&[host, "6379", if *at <= self.now { "10" } else { "9" }])
+    /// Returns the replicas that a primary lists.
+    pub(in crate::world) fn listed_behind_sentinels(&self, server: usize) -> Vec<ListedReplica> {
+        let replica = self.replica_of(server);
+        let candidate = replica.listed_as(format!("primary{}", self.failovers + 1), PORT, self.now);
+
+        let spare_at = |offset, silence| ListedReplica {
+            host: "spare".to_owned(),
+            port: PORT,
+            offset,
+            silence,
         };
-        let entries: String = replicas.iter().map(entry).collect();
-        format!(
-            "*3\r\n{}:10\r\n*{}\r\n{entries}",
-            bulk("master"),
-            replicas.len()
-        )
+        let spare = match self.replicas.spare_frozen_at {
+            Some(at) => Some(spare_at(FIRST_OFFSET - 1, self.now - at)),
+            None if self.has_spare_like_candidate(server) => {
+                replica.listed_as("spare".to_owned(), PORT, self.now)
+            }
+            None => Some(spare_at(replica.primary_offset(), 0)),
+        };
+
+        let candidate = candidate.filter(|_| self.has_candidate(server));
+        let spare = spare.filter(|_| self.has_spare(server));
+        candidate.into_iter().chain(spare).collect()
+    }
+
+    fn has_spare(&self, server: usize) -> bool {
+        server != FORMER || !self.replicas.is_former_alone
+    }
+
+    fn has_spare_like_candidate(&self, server: usize) -> bool {
+        server != FORMER && self.scenario.has_default_settings()
     }
 
     fn has_candidate(&self, server: usize) -> bool {

@@ -1,10 +1,13 @@
-//! Gives each server a replica, which has only what a `WAIT` has confirmed, and may take its place.
+//! Gives each server a replica, which confirms writes, has faults, and may take its place.
 
-use std::ops::RangeInclusive;
+mod stream;
+
 use std::sync::Arc;
 
 use redlock_core::{MemoryNode, Token};
 
+pub(super) use self::stream::{FIRST_OFFSET, Snapshot};
+pub(crate) use self::stream::{Replica, ReplicaState};
 use super::link::{Event, SentCommand};
 use super::protocol::{Readable, Script};
 use super::queue::find_script;
@@ -13,52 +16,56 @@ use crate::choices::Millis;
 use crate::coverage::Situation;
 use crate::scenario::NodeFault;
 
-/// It is as far behind as Redis allows: it has the writes up to the last one that a `WAIT` has confirmed.
-#[derive(Default)]
-pub(crate) struct Replica {
-    confirmed: Arc<Snapshot>,
-    /// How many writes the primary has executed.
-    writes: u64,
-    cut_until: Millis,
-    /// Whether it takes the place of the primary when the cut ends.
-    is_promoted: bool,
-    /// The times whose writes a failover has lost.
-    lost: Vec<RangeInclusive<Millis>>,
-}
+/// No client goes on without a replica that is late for at most this long.
+const LONGEST_AWAITED_FAULT: Millis = 3_000;
 
-/// The keys of a primary right after a write.
-#[derive(Default)]
-pub(super) struct Snapshot {
-    writes: u64,
-    at: Millis,
-    keys: MemoryNode,
-}
-
-impl Replica {
-    pub(crate) fn keys(&self) -> &MemoryNode {
-        &self.confirmed.keys
-    }
-
-    /// Returns from when on it can confirm a write.
-    fn confirms_at(&self, write: Option<&Snapshot>) -> Millis {
-        match write.filter(|write| write.writes > self.confirmed.writes) {
-            None => 0,
-            Some(_) if self.is_promoted => Millis::MAX,
-            Some(write) => self.cut_until.max(write.at + 1),
-        }
-    }
-}
+/// A client that has gone on without a replica lists the replicas again after this time.
+const LIST_INTERVAL: Millis = 8_000;
 
 impl State {
-    pub(crate) fn cut_replica(&mut self, node: usize, until: Millis, is_promoted: bool) {
-        let replica = &mut self.servers[node].replica;
-        if self.now <= replica.cut_until || replica.is_promoted {
+    /// Puts the replica of a server into this state for `span`, unless it has a fault.
+    pub(crate) fn disturb_replica(&mut self, server: usize, state: ReplicaState, span: Millis) {
+        let (now, shard) = (self.now, self.shard_of(server));
+        if !self.servers[shard].replica.is_healthy(now) {
             return;
         }
-        (replica.cut_until, replica.is_promoted) = (until, is_promoted);
-        if is_promoted {
-            self.schedule(until, Event::Failover(node));
+
+        let end = now + span;
+        self.note(format_args!(
+            "FAULT the replica of node {server} is {state:?} until {end}"
+        ));
+        self.servers[shard].replica.begin_fault(state, now, end);
+
+        let has_no_data = matches!(state, ReplicaState::Loading | ReplicaState::Gone);
+        if has_no_data || span > LONGEST_AWAITED_FAULT {
+            let noticed_at = end + LIST_INTERVAL + self.scenario.timeout;
+            self.servers[shard].replica.make_optional_until(noticed_at);
+            self.schedule(noticed_at - 1, Event::Synchronize(server));
         }
+    }
+
+    /// Lets the replica of a node get no writes until this time, unless it has a fault.
+    pub(crate) fn cut_replica(&mut self, node: usize, until: Millis, is_promoted: bool) {
+        let replica = &mut self.servers[node].replica;
+        if !replica.is_healthy(self.now) {
+            return;
+        }
+
+        if is_promoted {
+            replica.begin_fault(ReplicaState::AwaitingPromotion, self.now, until);
+            self.schedule(until, Event::Failover(node));
+        } else {
+            replica.begin_fault(ReplicaState::Frozen, self.now, until);
+        }
+    }
+
+    /// Returns whether the replica of a server has no fault, and each write that counts.
+    pub(crate) fn has_healthy_replica(&self, server: usize) -> bool {
+        self.replica_of(server).is_healthy(self.now)
+    }
+
+    pub(super) fn replica_of(&self, server: usize) -> &Replica {
+        &self.servers[self.shard_of(server)].replica
     }
 
     /// Notes that a command has changed keys. A `WAIT` must follow, unless it is a release, which may have no caller.
@@ -83,9 +90,12 @@ impl State {
             // Without scripts, a delayed release is a `SET` of another value with `IFEQ`.
             None => words[3] == "IFEQ" && words[2] != words[4],
         };
+
+        // By default, a list of replicas can confirm a write too. The check `backing` covers that.
+        let needs_no_wait = is_release || self.follows_replicas(number);
         self.require(
             "unconfirmed",
-            is_release,
+            needs_no_wait,
             format_args!("no WAIT follows {}", Readable(words)),
         );
         self.may_promote(number, 0, 2);
@@ -93,32 +103,34 @@ impl State {
 
     /// Gives the replica of a server all that the primary has.
     pub(crate) fn synchronize(&mut self, server: usize) {
+        let (write, shard) = (self.snapshot(server), self.shard_of(server));
+        self.servers[shard].replica.acknowledge(write);
+    }
+
+    /// Gives the replica of a server the writes that can have arrived, because a list reports them.
+    pub(super) fn acknowledge_arrived_writes(&mut self, server: usize) {
         let shard = self.shard_of(server);
-        self.servers[shard].replica.confirmed = self.snapshot(server);
+        self.servers[shard].replica.acknowledge_arrived(self.now);
     }
 
     /// Returns the keys of a replica that is promoted, and notes what they lack.
     pub(crate) fn promote(&mut self, server: usize) -> MemoryNode {
         let (node, shard) = (self.node_of(server), self.shard_of(server));
-        let confirmed = Arc::clone(&self.servers[shard].replica.confirmed);
-        self.servers[shard].replica.is_promoted = false;
-        self.servers[node]
-            .replica
-            .lost
-            .push(confirmed.at..=self.now);
-        confirmed.keys.clone()
+        let (keys, written_at) = self.servers[shard].replica.promote();
+        self.lose_writes_since(node, written_at);
+        keys
+    }
+
+    /// Notes that a node has lost its writes from this time on.
+    pub(super) fn lose_writes_since(&mut self, node: usize, since: Millis) {
+        self.servers[node].lost_writes.push(since..=self.now);
     }
 
     pub(super) fn fail_over(&mut self, node: usize) {
         self.note(format_args!("FAULT the replica of node {node} is promoted"));
         let keys = self.promote(node);
-        let server = &mut self.servers[node];
-        let restarts = std::mem::replace(&mut server.memory, keys).restarts();
-        // Restart guards tell runs apart by this number.
-        while server.memory.restarts() < restarts {
-            server.memory.restart_with_data();
-        }
-        server.scripts.clear();
+        self.replace_keys(node, keys);
+        self.servers[node].scripts.clear();
         self.synchronize(node);
         self.cut_all(node);
         self.review_waits();
@@ -128,12 +140,7 @@ impl State {
     pub(super) fn never_confirm(&mut self, server: usize) {
         for link in 0..self.links.len() {
             if self.links[link].server == server && self.confirms_at(link) > 0 {
-                let lost = Snapshot {
-                    writes: u64::MAX,
-                    at: Millis::MAX - 1,
-                    keys: MemoryNode::new(),
-                };
-                self.links[link].last_write = Some(Arc::new(lost));
+                self.links[link].last_write = Some(Arc::new(Snapshot::lost()));
             }
         }
     }
@@ -152,12 +159,8 @@ impl State {
             self.may_promote(number, limit, 6);
         }
         let confirms_at = if self.is_check(number, 1) {
-            let mut times: Vec<_> = self
-                .connected_replicas(number)
-                .into_iter()
-                .map(|it| it.1)
-                .chain([0])
-                .collect();
+            let mut times = self.confirmation_times(number);
+            times.push(0);
             times.sort_unstable();
             times.get(wanted).copied().unwrap_or(Millis::MAX)
         } else {
@@ -176,13 +179,12 @@ impl State {
     pub(super) fn end_wait_for_replicas(&mut self, link: usize, wanted: u32) -> String {
         if self.is_check(link, 0) {
             self.confirm(link);
-            let count = self
-                .connected_replicas(link)
-                .iter()
-                .filter(|it| it.1 <= self.now)
-                .count();
+            let times = self.confirmation_times(link);
+            let count = times.iter().filter(|at| **at <= self.now).count();
+
             // A primary that was made a replica lists no replicas.
-            if count < 2 || self.now < self.servers[self.links[link].server].read_only_until {
+            let is_replica = self.now < self.servers[self.links[link].server].read_only_until;
+            if self.scenario.sentinels.is_some() && (count < 2 || is_replica) {
                 // Without a sentinel and a replica, `acquire` waits as in a failover.
                 self.delayed_until = self.delayed_until.max(self.now + 2 * self.scenario.timeout);
             }
@@ -204,25 +206,52 @@ impl State {
         }
     }
 
+    /// Returns whether the command before `next` in the queue of a link, if it is a `WAIT`, is the
+    /// default confirmation or stands in for a sentinel. Otherwise it is that of the setting
+    /// `replicas`.
+    fn is_check(&self, link: usize, next: usize) -> bool {
+        if self.scenario.has_replicas && self.follows_replicas(link) {
+            return true;
+        }
+
+        let link = &self.links[link];
+        let is_followed = link
+            .commands
+            .get(next)
+            .map_or(link.is_silent, |it| it.words[0] == "ROLE");
+        self.scenario.sentinels.is_some() && (is_followed || !self.scenario.has_replicas)
+    }
+
+    /// Returns whether the client of a link lacks the setting `replicas`.
+    fn follows_replicas(&self, link: usize) -> bool {
+        let client = &self.scenario.clients[self.links[link].client];
+        client.config.follows_replicas()
+    }
+
+    /// Returns when each replica of the server of a link has the writes of that link.
+    fn confirmation_times(&self, link: usize) -> Vec<Millis> {
+        match self.scenario.sentinels {
+            Some(_) => self.confirmation_times_behind_sentinels(link),
+            None => vec![self.confirms_at(link)],
+        }
+    }
+
     /// Lets the replica catch up if it can. Returns whether it has all that this connection has written.
     fn confirm(&mut self, number: usize) -> bool {
         let is_confirmed = self.confirms_at(number) <= self.now;
         let shard = self.shard_of(self.links[number].server);
         let (link, replica) = (&mut self.links[number], &mut self.servers[shard].replica);
-        if let Some(write) = link.last_write.take_if(|_| is_confirmed)
-            && write.writes > replica.confirmed.writes
-        {
-            replica.confirmed = write;
+        if let Some(write) = link.last_write.take_if(|_| is_confirmed) {
+            replica.acknowledge(write);
         }
         is_confirmed
     }
 
-    /// Whether a failover has undone a release of this token. Replicas do not confirm deletes.
+    /// Whether a failover or a crash has undone a release of this token. Replicas do not confirm deletes.
     pub(crate) fn loses_release(&self, node: usize, token: Token) -> bool {
         let is_lost = |at| {
             self.servers[node]
-                .replica
-                .lost
+                .lost_writes
                 .iter()
                 .any(|lost| lost.contains(&at))
         };
@@ -233,9 +262,8 @@ impl State {
 
     pub(super) fn confirms_at(&self, link: usize) -> Millis {
         let link = &self.links[link];
-        self.servers[self.shard_of(link.server)]
-            .replica
-            .confirms_at(link.last_write.as_deref())
+        self.replica_of(link.server)
+            .confirms_at(link.last_write.as_deref(), self.now)
     }
 
     fn snapshot(&mut self, server: usize) -> Arc<Snapshot> {
@@ -243,13 +271,7 @@ impl State {
             self.servers[self.node_of(server)].memory.clone(),
             self.shard_of(server),
         );
-        let replica = &mut self.servers[shard].replica;
-        replica.writes += 1;
-        Arc::new(Snapshot {
-            writes: replica.writes,
-            at: self.now,
-            keys,
-        })
+        self.servers[shard].replica.append(keys, self.now)
     }
 
     /// In one of so many `cases`, promotes the replica when a reply has arrived that is sent after `delay`.

@@ -1,0 +1,256 @@
+//! Plays the faults against which the default settings protect: crashes, eviction and failovers.
+//!
+//! The protections cover one such fault at a time. So each begins only when the last one is over.
+
+use redlock_core::RestartGuard;
+
+use super::Workload;
+use super::gaps::Gap;
+use crate::choices::{Choices, Millis, millis};
+use crate::coverage::listed;
+use crate::scenario::NodeFault;
+use crate::sentinel::replace_frozen_primary;
+use crate::world::cache::{Policy, WITH_ROOM};
+use crate::world::cluster::events::{self, ClusterEvent};
+use crate::world::handle::{World, pause};
+use crate::world::replica::ReplicaState;
+use crate::world::state::RECOVERY;
+
+/// Which faults a scenario with the default settings has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FaultGroup {
+    /// Those of all other scenarios, with the operations of sentinels and clusters.
+    Connections,
+    Restarts,
+    Replicas,
+    Memory,
+}
+
+listed! {
+    /// What happens to the primary that has the resources, or to its replica.
+    ServerFault {
+        RestartWithData,
+        RestartEmpty,
+        RestartFromSnapshot,
+        /// The replica takes the place of the primary, with only the writes that it has confirmed.
+        Failover,
+        ReplicaLags,
+        ReplicaLoads,
+        ReplicaFreezes,
+        ReplicaVanishes,
+        /// It evicts the locks, and stays full until they would have expired.
+        CacheStaysFull,
+        /// It evicts the locks, and has room again within a second.
+        CacheFillsBriefly,
+        /// It is over 90 % full, and evicts nothing.
+        CacheIsNearlyFull,
+        Flush,
+    }
+}
+
+/// How soon a holder must be told that its key is gone.
+pub(super) const TOLD_WITHIN: Millis = 1_000;
+
+/// For how long a server grants no lease after it may have lost keys.
+pub(super) const GUARD: Millis = millis(RestartGuard::DURATION);
+
+/// A client with a plain URL waits for a silent replica for 7 s. A failover must come sooner.
+const LONGEST_FAILOVER: Millis = 5_000;
+
+impl FaultGroup {
+    pub(super) const ALL: [Self; 4] = [
+        Self::Connections,
+        Self::Restarts,
+        Self::Replicas,
+        Self::Memory,
+    ];
+
+    /// Returns the faults of this group, without those of an open gap.
+    pub(super) fn faults(self, workload: Workload) -> Vec<ServerFault> {
+        let all = ServerFault::ALL.iter().copied();
+        let of_group = all.filter(|fault| fault.group() == self);
+        of_group.filter(|fault| fault.is_used(workload)).collect()
+    }
+}
+
+impl ServerFault {
+    const fn group(self) -> FaultGroup {
+        match self {
+            Self::RestartWithData | Self::RestartEmpty | Self::RestartFromSnapshot => {
+                FaultGroup::Restarts
+            }
+            Self::Failover
+            | Self::ReplicaLags
+            | Self::ReplicaLoads
+            | Self::ReplicaFreezes
+            | Self::ReplicaVanishes => FaultGroup::Replicas,
+            Self::CacheStaysFull
+            | Self::CacheFillsBriefly
+            | Self::CacheIsNearlyFull
+            | Self::Flush => FaultGroup::Memory,
+        }
+    }
+
+    fn is_used(self, workload: Workload) -> bool {
+        let gap = match (self, workload) {
+            (Self::RestartEmpty | Self::RestartFromSnapshot, Workload::Queue) => {
+                Gap::ClaimAfterCrash
+            }
+            (Self::RestartFromSnapshot, Workload::Locks) => Gap::EarlierKeyInSnapshot,
+            (Self::CacheFillsBriefly, Workload::Locks) => Gap::UnseenEviction,
+            (Self::CacheIsNearlyFull, _) => Gap::NearlyFullCache,
+            (Self::Flush, Workload::Locks) => Gap::Flush,
+            // It deletes the items, and leaves nothing to check.
+            (Self::Flush, Workload::Queue) => return false,
+            _ => return true,
+        };
+        !gap.is_open()
+    }
+}
+
+/// Plays the first of the scenario's `server_faults`, and perhaps further ones.
+pub(crate) async fn disturb_server(world: &World, choices: &mut Choices) {
+    let scenario = &world.scenario;
+    if scenario.fault_group == Some(FaultGroup::Memory) {
+        let policy = choices.one_of(&[Policy::VolatileLru, Policy::AllKeysLru]);
+        world.state().limit_memory(policy);
+    }
+
+    let mut fault = scenario.server_faults[0];
+    for _ in 0..choices.within(1..=3) {
+        pause(choices.within(0..=6 * scenario.timeout)).await;
+        if !world.state().has_faults {
+            return;
+        }
+
+        world.count(fault.name());
+        world.state().is_operating = true;
+        play(world, fault, choices).await;
+        world.state().is_operating = false;
+
+        // The sentinels of one failover do not know the epoch of another.
+        if fault == ServerFault::Failover && scenario.sentinels.is_some() {
+            return;
+        }
+        fault = choices.one_of(&scenario.server_faults);
+    }
+}
+
+/// Returns whether clients may refuse a cache whose eviction is long over. They do so for a ttl
+/// from their next call on.
+pub(crate) fn may_refuse_old_eviction(world: &World) -> bool {
+    world.state().has_evicted() && Gap::OldEviction.is_open()
+}
+
+/// Plays a fault. Returns when the clients are protected against another one.
+async fn play(world: &World, fault: ServerFault, choices: &mut Choices) {
+    let longest = choices.one_of(&[1, 4, 25]) * world.scenario.timeout;
+    let span = choices.within(1..=longest);
+    let server = world.state().primary();
+
+    match fault {
+        ServerFault::RestartWithData => {
+            let end = world.now() + span;
+            world.state().restart(server, end);
+            await_guard(world, span).await;
+        }
+        ServerFault::RestartEmpty => {
+            world.state().restart_empty(server, span);
+            await_guard(world, span).await;
+        }
+        ServerFault::RestartFromSnapshot => {
+            world.state().take_snapshot(server);
+            pause(choices.within(0..=6 * world.scenario.timeout)).await;
+            world.state().restart_from_snapshot(server, span);
+            await_guard(world, span).await;
+        }
+        ServerFault::Failover => fail_over(world, span.min(LONGEST_FAILOVER), choices).await,
+        ServerFault::ReplicaLags => {
+            let lag = choices.one_of(&[20, 200, 700, 3_000]);
+            disturb_replica(world, ReplicaState::Lagging(lag), span).await;
+        }
+        ServerFault::ReplicaLoads => disturb_replica(world, ReplicaState::Loading, span).await,
+        ServerFault::ReplicaFreezes => disturb_replica(world, ReplicaState::Frozen, span).await,
+        ServerFault::ReplicaVanishes => disturb_replica(world, ReplicaState::Gone, span).await,
+        ServerFault::CacheStaysFull => evict(world, 2 * world.scenario.ttl).await,
+        ServerFault::CacheFillsBriefly => evict(world, span.min(1_000)).await,
+        ServerFault::CacheIsNearlyFull => {
+            world.state().fill_cache(server, 91);
+            pause(span).await;
+            world.state().fill_cache(server, WITH_ROOM);
+        }
+        ServerFault::Flush => {
+            world.state().flush(server);
+            pause(TOLD_WITHIN).await;
+            world.state().check_holders_are_told();
+        }
+    }
+}
+
+/// Waits until a server that is down for `span` has started, and its guard is over.
+async fn await_guard(world: &World, span: Millis) {
+    pause(span + RECOVERY + GUARD + 2 * world.scenario.timeout).await;
+}
+
+async fn fail_over(world: &World, span: Millis, choices: &mut Choices) {
+    if world.scenario.sentinels.is_some() {
+        return replace_frozen_primary(world, choices).await;
+    }
+
+    if world.scenario.is_cluster {
+        let event = [
+            ClusterEvent::Killed,
+            ClusterEvent::Frozen,
+            ClusterEvent::Gone,
+        ];
+        events::play(world, choices.one_of(&event), 0, span, choices).await;
+        return pause(events::DOWN_AFTER_PROMOTION).await;
+    }
+
+    world.state().begin_fault(NodeFault::Failover, 0, span);
+    pause(span + 1).await;
+}
+
+/// Puts the replica into this state for `span`, and waits until each write needs it again.
+async fn disturb_replica(world: &World, replica_state: ReplicaState, span: Millis) {
+    let gap = match replica_state {
+        ReplicaState::Lagging(_) => Gap::LaggingReplica,
+        ReplicaState::Loading => Gap::LoadingReplica,
+        ReplicaState::Frozen | ReplicaState::Gone | ReplicaState::AwaitingPromotion => {
+            Gap::SilentReplica
+        }
+    };
+
+    let (server, end) = (world.state().primary(), world.now() + span);
+    {
+        let mut state = world.state();
+        state.disturb_replica(server, replica_state, span);
+        state.faults_end_at = state.faults_end_at.max(end);
+
+        if gap.is_open() {
+            state.disturb_node(0, end);
+        }
+        state.expect_delays(end);
+    }
+
+    while !world.state().has_healthy_replica(server) {
+        pause(100).await;
+    }
+}
+
+/// Lets the cache evict, and gives it room after `span`.
+async fn evict(world: &World, span: Millis) {
+    let server = world.state().primary();
+
+    // A client that has seen the eviction refuses for a ttl, of which this is the longest.
+    let refused_until = world.now() + span + 2 * world.scenario.ttl;
+    {
+        let mut state = world.state();
+        state.evict(server);
+        state.disturb_node(0, refused_until);
+        state.faults_end_at = state.faults_end_at.max(refused_until);
+    }
+
+    pause(span).await;
+    world.state().fill_cache(server, WITH_ROOM);
+}

@@ -1,0 +1,109 @@
+//! Lets a server lose its keys, to a crash or to `FLUSHDB`.
+//!
+//! The members of a cluster keep their keys in one place. So these operations affect all slots.
+
+use redlock_core::MemoryNode;
+use redlock_tests::harness::bulk;
+
+use super::state::State;
+use crate::choices::Millis;
+
+/// What a server has written to its disk. By default that is nothing.
+#[derive(Default)]
+pub(super) struct Disk {
+    keys: MemoryNode,
+    saved_at: Millis,
+    /// Whether the server has ever started from its disk.
+    is_loaded: bool,
+}
+
+impl Disk {
+    fn save(&mut self, keys: MemoryNode, now: Millis) {
+        self.keys = keys;
+        self.saved_at = now;
+    }
+
+    /// Returns the keys, and when they were saved.
+    fn load(&mut self) -> (MemoryNode, Millis) {
+        self.is_loaded = true;
+        (self.keys.clone(), self.saved_at)
+    }
+}
+
+impl State {
+    /// Saves the keys of a server, as `BGSAVE` does.
+    pub(crate) fn take_snapshot(&mut self, server: usize) {
+        self.note(format_args!("node {server} takes a snapshot"));
+
+        let keys = self.servers[self.node_of(server)].memory.clone();
+        self.servers[server].disk.save(keys, self.now);
+    }
+
+    /// Crashes a server. After `span` it starts with the keys of its last snapshot.
+    pub(crate) fn restart_from_snapshot(&mut self, server: usize, span: Millis) {
+        let end = self.now + span;
+        self.note(format_args!("FAULT node {server} crashes until {end}"));
+
+        let node = self.node_of(server);
+        let (keys, saved_at) = self.servers[server].disk.load();
+        self.replace_keys(node, keys);
+        self.lose_writes_since(node, saved_at);
+
+        self.restart(server, end);
+        self.on_keys_lost(server);
+    }
+
+    /// Crashes a server. After `span` it starts without any key, not even the fencing counter.
+    pub(crate) fn restart_empty(&mut self, server: usize, span: Millis) {
+        self.servers[server].disk.save(MemoryNode::new(), self.now);
+        self.restart_from_snapshot(server, span);
+    }
+
+    /// Deletes all keys, as `FLUSHDB` does. Scripts and connections stay.
+    pub(crate) fn flush(&mut self, server: usize) {
+        self.note(format_args!("FAULT node {server} is flushed"));
+
+        let node = self.node_of(server);
+        self.replace_keys(node, MemoryNode::new());
+        self.servers[node].lines = MemoryNode::new();
+        self.servers[node].expiring.clear();
+        self.history.flushed_at = Some(self.now);
+
+        // One message without keys invalidates all of them.
+        for link in self.servers[node].tracking.clone() {
+            if self.links[link].server == server {
+                self.links[link].tracked.get_or_insert_default().clear();
+                let message = format!(">2\r\n{}_\r\n", bulk("invalidate"));
+                self.reply(link, message.into_bytes());
+            }
+        }
+
+        self.on_keys_lost(server);
+    }
+
+    /// Returns whether a server has started without some of its writes.
+    pub(crate) fn has_lost_data(&self) -> bool {
+        self.servers.iter().any(|server| server.disk.is_loaded)
+    }
+
+    /// Gives a node other keys, within the same run.
+    pub(super) fn replace_keys(&mut self, node: usize, keys: MemoryNode) {
+        let memory = &mut self.servers[node].memory;
+        let restarts = std::mem::replace(memory, keys).restarts();
+
+        // Restart guards tell runs apart by this number.
+        while memory.restarts() < restarts {
+            memory.restart_with_data();
+        }
+    }
+
+    /// Notes that a server has lost its locks. Its replica loses them too.
+    pub(super) fn on_keys_lost(&mut self, server: usize) {
+        let node = self.node_of(server);
+        self.servers[node].emptied_at = Some(self.now);
+
+        self.synchronize(server);
+        self.trouble(self.now);
+        self.review_waits();
+    }
+}
