@@ -212,15 +212,19 @@ impl Plan {
 
     /// Returns how many connections a manager may open to a server, until the rate must be back.
     pub(super) fn most_connections(&self) -> f64 {
+        const ORDINARY_BOUND: f64 = 10.0;
+        const MARGIN: f64 = 1.1;
+
         // A queue has a connection of its own. Beside that, each holder dials a silent server every
-        // 1.4 s, because that may have restarted.
-        let silent_seconds = match (self.call, self.event) {
-            (Call::Queue, Event::Stall) => self.seconds,
-            // The texts of the workers' scripts keep the server behind for about this long.
-            (Call::Queue, Event::ColdStart) => 6,
-            _ => 0,
+        // 1.4 s, because that may have restarted. These are the highest figures of a long run.
+        let measured = match (self.call, self.event) {
+            // That is 10.1 in a stall of 7 s, and 11.4 in one of 8 s.
+            (Call::Queue, Event::Stall) => 1.0 + 1.3 * self.seconds as f64,
+            // The texts of the workers' scripts keep the server behind for about 6 s.
+            (Call::Queue, Event::ColdStart) => 11.7,
+            _ => return ORDINARY_BOUND,
         };
-        10.0 + silent_seconds as f64 / 1.4
+        ORDINARY_BOUND.max(MARGIN * measured)
     }
 
     /// Returns which share of the capacity must be served during the event, if that is a peak.
