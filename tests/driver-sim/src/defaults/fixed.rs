@@ -206,6 +206,26 @@ fn replica_confirms_after_two_broken_dials() {
     );
 }
 
+#[test]
+fn replica_confirms_on_a_connection_from_before_the_promotion() {
+    let gap = Gap::DialBeforePromotion;
+    play(
+        gap,
+        "exclusion",
+        &[Deployment::Plain],
+        async |world, server| {
+            let lock = lock(&world, 0);
+            world
+                .state()
+                .begin_fault(NodeFault::ReadOnly, server, 1_000);
+            lock.try_acquire().await.unwrap_err();
+            pause(1_000).await;
+
+            acquire_in_failover(&world, &lock).await;
+        },
+    );
+}
+
 /// Lets a lock be acquired while the replica is cut off, and lets a rival ask after the failover.
 async fn acquire_in_failover(world: &World, first: &Lock<Simulated>) {
     first.acquire().await.unwrap().release().await.unwrap();

@@ -16,6 +16,7 @@ const OPEN: &[Gap] = &[
     Gap::SilentReplica,
     Gap::ReplicaWithoutInfo,
     Gap::DialBreaksTwice,
+    Gap::DialBeforePromotion,
 ];
 
 /// A situation in which the default settings give two holders, lose a lease or fail a call.
@@ -44,6 +45,9 @@ pub(crate) enum Gap {
     /// Two connections in a row break at the first `INFO` of a manager. It takes the server for a
     /// proxy, and never asks again. So no replica confirms.
     DialBreaksTwice,
+    /// A plain URL leads to a replica, which is promoted and keeps its connections. No replica
+    /// confirms their writes until the next periodic `INFO`.
+    DialBeforePromotion,
 }
 
 impl Gap {
