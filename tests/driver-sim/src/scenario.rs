@@ -38,7 +38,7 @@ pub(crate) struct Scenario {
     /// The shortest ttl that a lock has. The longest is twice as long.
     pub(crate) ttl: Millis,
     pub(crate) restart_guard: Option<Millis>,
-    /// Each server has a replica, which must confirm the writes of all clients: by default, or by `replicas`.
+    /// Each server has a replica, which must confirm the writes of all clients.
     pub(crate) has_replicas: bool,
     /// With `has_replicas`, each server has another one, which must confirm too. It is never behind, and never promoted.
     pub(crate) has_second_replica: bool,

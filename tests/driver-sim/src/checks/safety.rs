@@ -85,8 +85,8 @@ impl State {
 
     /// Whether the caller of a lease counts as its holder. A blocked client has no task that could end the work at the expiry.
     fn is_held(&self, lease: &LeaseRecord) -> bool {
-        // No client can keep a rival from a server that is flushed. `check_holders_are_told` has the
-        // bound of that overlap.
+        // No client can keep a rival from a server that is flushed. `check_holders_are_told` has
+        // the bound of that overlap.
         let is_flushed = Some(lease.granted_at) <= self.history.flushed_at;
 
         lease.ended_at.is_none()

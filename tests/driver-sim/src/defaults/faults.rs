@@ -52,7 +52,7 @@ listed! {
 pub(super) const TOLD_WITHIN: Millis = 1_000;
 
 /// For how long a server grants no lease after it may have lost keys.
-pub(super) const GUARD: Millis = millis(RestartGuard::DURATION);
+pub(crate) const GUARD: Millis = millis(RestartGuard::DURATION);
 
 /// A client with a plain URL waits for a silent replica for 7 s. A failover must come sooner.
 const LONGEST_FAILOVER: Millis = 5_000;

@@ -3,6 +3,8 @@
 use redlock_core::Pttl;
 
 use super::state::State;
+use crate::defaults::faults::GUARD;
+use crate::defaults::gaps::Gap;
 
 /// The memory of a server. By default it has no limit.
 #[derive(Default)]
@@ -58,6 +60,18 @@ impl State {
     /// Returns whether any server has evicted a key since its start.
     pub(crate) fn has_evicted(&self) -> bool {
         self.servers.iter().any(|it| it.cache.evicted_keys > 0)
+    }
+
+    /// Notes that a client reads the count of evictions. If that is new to it, its calls may wait
+    /// as for a restart guard.
+    pub(super) fn on_evictions_reported(&mut self, link: usize) {
+        let link = &mut self.links[link];
+        let count = self.servers[link.server].cache.evicted_keys;
+        let is_new = count > std::mem::replace(&mut link.reported_evictions, count);
+
+        if is_new && !Gap::UnseenEviction.is_open() {
+            self.expect_delays(self.now + GUARD + self.scenario.timeout);
+        }
     }
 
     /// Makes each server a cache with room.

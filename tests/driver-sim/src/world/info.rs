@@ -37,6 +37,10 @@ impl State {
             named => named,
         };
 
+        if sections.contains(&"stats") {
+            self.on_evictions_reported(link);
+        }
+
         let server = self.links[link].server;
         let texts = sections.iter().map(|section| match *section {
             "server" => self.server_section(server),

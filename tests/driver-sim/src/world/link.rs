@@ -24,6 +24,8 @@ pub(crate) struct Link {
     pub(crate) executed: u64,
     /// How many of these were an `INFO` behind a batch.
     pub(crate) periodic_infos: u64,
+    /// The last count of evictions that its server has reported on it.
+    pub(super) reported_evictions: u64,
     /// Whether any of its commands has named a key.
     pub(super) has_served: bool,
     /// When the client has last read bytes from it.

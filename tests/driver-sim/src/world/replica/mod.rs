@@ -247,7 +247,8 @@ impl State {
         is_confirmed
     }
 
-    /// Whether a failover or a crash has undone a release of this token. Replicas do not confirm deletes.
+    /// Whether a failover or a crash has undone a release of this token. Replicas do not confirm
+    /// deletes.
     pub(crate) fn loses_release(&self, node: usize, token: Token) -> bool {
         let is_lost = |at| {
             self.servers[node]
