@@ -219,8 +219,8 @@ impl RestartGuard {
     /// holders. `first_expiry` is when our own key would have expired without any renewal.
     ///
     /// A later holder has come after our key was deleted on the previous run. Unless its ttl is
-    /// shorter, its key outlasts our first one. And it can have come unnoticed only after our last
-    /// probe, so a holder that was cut off or frozen replaces nothing.
+    /// shorter, its key outlasts our first one. And the longer a holder has not read its key, the likelier
+    /// that is, so one that was cut off or frozen replaces nothing.
     #[must_use]
     pub fn may_replace(
         &self,

@@ -73,6 +73,8 @@ impl LeaseMachine {
             let is_checked = !state.is_unchecked() && !state.is_restoring();
             if is_held && is_checked && state.may_hold() {
                 state.on_key_not_found();
+                // The yes to an earlier renewal may still be on its way, and is no check.
+                machine.extensions.on_restart(node);
                 machine.begin_recovery();
                 machine.hold_timeout();
             }
