@@ -43,6 +43,18 @@ fn late_replies_and_a_release_count_a_repaired_node() {
     verify(&setup, 44_913);
 }
 
+/// Has no late commands: the model would take a late renewal as the grant of the round after it.
+#[test]
+fn probe_that_misses_the_key_at_a_minority_costs_no_lease() {
+    let setup = Setup {
+        probes_read_key: true,
+        renewal: Some(2),
+        behind: 0,
+        ..two_losses()
+    };
+    verify(&setup, 2_170);
+}
+
 #[test]
 fn repair_that_does_not_count_loses_a_lease_that_a_majority_has() {
     let setup = Setup {

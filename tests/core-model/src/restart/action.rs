@@ -3,7 +3,7 @@
 use redlock_core::LeaseState;
 
 use super::rival::Rival;
-use super::setup::{Reach, Setup};
+use super::setup::{Client, Reach, Setup, ticks};
 use super::world::World;
 
 /// A single step. Its number is that of a server.
@@ -15,12 +15,17 @@ pub enum Action {
     Execute(usize),
     /// The next reply of the server arrives.
     Reply(usize),
-    /// The server restarts without its data. The replies that it has sent still arrive.
+    /// The server takes a snapshot.
+    Snapshot(usize),
+    /// The server restarts from its snapshot, or without data. The replies that it has sent still
+    /// arrive.
     Restart(usize),
-    /// The server restarts without its data, and the replies that it has sent are lost.
+    /// The server restarts, and the replies that it has sent are lost.
     RestartLosingReplies(usize),
     /// The server loses the key of the holder.
     LoseKey(usize),
+    /// The server loses the key of the holder and the fencing counter.
+    Flush(usize),
     /// The holder connects to the new run of the server.
     Connect(usize),
     /// The holder releases the lease.
@@ -54,12 +59,15 @@ impl World {
             actions.push(Action::Abandon);
         }
 
+        let has_rival = setup.key_losses == 0 || setup.later_holder.is_some();
         match self.rival {
-            Rival::Waiting if setup.key_losses == 0 && state != LeaseState::Acquiring => {
+            Rival::Waiting if has_rival && state != LeaseState::Acquiring => {
                 actions.push(Action::RivalAcquires);
             }
-            Rival::Holding(_) => actions.push(Action::RivalReleases),
-            Rival::Waiting | Rival::Done => {}
+            Rival::Holding(_) if self.rival_may_release(setup) => {
+                actions.push(Action::RivalReleases);
+            }
+            Rival::Waiting | Rival::Holding(_) | Rival::Done(_) => {}
         }
     }
 
@@ -83,26 +91,67 @@ impl World {
         if connection.has_reply() {
             actions.push(Action::Reply(node));
         }
-        if !self.is_connected(node) {
+        if connection.run != self.servers[node].run {
             actions.push(Action::Connect(node));
         }
     }
 
     fn faults(&self, setup: &Setup, node: usize, actions: &mut Vec<Action>) {
-        if self.key_losses_left > 0 && self.servers[node].has(self.now, self.machine.token()) {
+        if self.may_lose_key(setup, node) {
             actions.push(Action::LoseKey(node));
+            if setup.fenced && setup.later_holder.is_some() {
+                actions.push(Action::Flush(node));
+            }
         }
 
-        // The rival restores no keys.
-        let rival_holds = matches!(self.rival, Rival::Holding(_));
+        let is_snapshot_useful = self.restarts_left > 0 && self.servers[node].has_unsaved_changes();
+        if self.snapshots_left > 0 && is_snapshot_useful {
+            actions.push(Action::Snapshot(node));
+        }
+
         let must_connect = setup.reach == Reach::Late && !self.is_connected(node);
-        if self.restarts_left == 0 || rival_holds || must_connect {
+        if self.restarts_left == 0 || !self.rival_allows_restart(setup, node) || must_connect {
             return;
         }
 
         actions.push(Action::Restart(node));
         if self.connections[node].has_reply() {
             actions.push(Action::RestartLosingReplies(node));
+        }
+    }
+
+    fn may_lose_key(&self, setup: &Setup, node: usize) -> bool {
+        let has_key = self.servers[node].has(self.now, self.machine.token());
+
+        // A yes that is in flight would renew the lease after the acquire of a later holder. No
+        // client can prevent that.
+        let overtakes_reply = setup.later_holder.is_some() && self.connections[node].has_reply();
+        self.key_losses_left > 0 && has_key && !overtakes_reply
+    }
+
+    fn rival_may_release(&self, setup: &Setup) -> bool {
+        let Some(later) = setup.later_holder else {
+            return true;
+        };
+
+        let is_key_loaded = matches!(self.loaded_key, Some((_, Client::Rival)));
+        let is_unseen = is_key_loaded && self.is_held();
+        later.may_release_unseen || !is_unseen
+    }
+
+    fn rival_allows_restart(&self, setup: &Setup, node: usize) -> bool {
+        let Some(token) = self.rival.token() else {
+            return true;
+        };
+        let Some(later) = setup.later_holder else {
+            // The rival restores no keys.
+            return matches!(self.rival, Rival::Done(_));
+        };
+
+        // The rival does not renew, so the ttl of its key shows the time since its acquire.
+        match self.servers[node].ttl_in_snapshot(self.now, token) {
+            Some(left) => left <= ticks(later.ttl - later.ticks_before_restart),
+            None => later.may_be_forgotten,
         }
     }
 }

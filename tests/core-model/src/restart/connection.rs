@@ -1,18 +1,20 @@
 //! The connection of the holder to one server, which applies the guard as the driver does.
 
 use redlock_core::{
-    Cause, CauseKind, Command, CommandExtras, CommandId, Fault, Override, Problem, Reply,
-    RestartGuard, RunChange,
+    Cause, CauseKind, Command, CommandExtras, CommandId, Fault, MemoryScript, OtherHolders,
+    Override, Problem, Reply, RestartGuard, RunChange,
 };
 
 use super::server::Server;
-use super::setup::{Sabotage, Setup, instant};
+use super::setup::{Sabotage, Setup, TTL, instant};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Connection {
     guard: RestartGuard,
     /// The run that the holder has last connected to.
     pub(super) run: u8,
+    /// The holder does not reach that run.
+    pub(super) is_cut_off: bool,
     /// The commands that wait for the next connection.
     unsent: Vec<Request>,
     /// The commands that the server has not executed yet.
@@ -25,6 +27,8 @@ pub(super) struct Request {
     pub(super) command: Command,
     pub(super) extras: CommandExtras,
     pub(super) overridden: Option<Override>,
+    /// The tokens of the earlier holders whose keys the second try of a restore replaces.
+    pub(super) replaced: Option<String>,
     /// It was sent before the last tick.
     pub(super) is_late: bool,
 }
@@ -52,6 +56,7 @@ impl Connection {
         Self {
             guard,
             run: server.run,
+            is_cut_off: false,
             unsent: Vec::new(),
             sent: Vec::new(),
             replies: Vec::new(),
@@ -61,6 +66,7 @@ impl Connection {
     /// Connects to a new run. Returns whether the machine must be told.
     pub(super) fn connect(&mut self, now: u8, server: &Server) -> bool {
         self.run = server.run;
+        self.is_cut_off = false;
         let follows_outage = true;
         let report = server.report(now);
         self.guard.observe(instant(now), &report, follows_outage) != RunChange::None
@@ -77,6 +83,10 @@ impl Connection {
         }
     }
 
+    pub(super) const fn is_guarded(&self) -> bool {
+        self.guard.mark_at().is_some()
+    }
+
     pub(super) fn enqueue(&mut self, request: Request) {
         self.unsent.push(request);
     }
@@ -85,7 +95,7 @@ impl Connection {
     pub(super) fn send(&mut self, setup: &Setup, now: u8) -> Vec<Answer> {
         let may_restore =
             self.guard.may_restore(instant(now)) || setup.sabotage == Sabotage::NoProof;
-        let is_starting = self.guard.mark_at().is_some();
+        let is_starting = self.is_guarded();
 
         let mut kept_back = Vec::new();
         for request in self.unsent.drain(..) {
@@ -120,7 +130,8 @@ impl Connection {
     /// Lets the server execute the next command.
     pub(super) fn execute(&mut self, now: u8, server: &mut Server) {
         let request = self.sent.remove(0);
-        let reply = server.execute(now, &request.command, &request.extras, request.overridden);
+        let script = request.script();
+        let reply = server.execute(instant(now), &request.command, &request.extras, &script);
         self.replies.push(Response {
             request,
             result: Ok(reply),
@@ -129,7 +140,9 @@ impl Connection {
     }
 
     /// Takes the next reply. The yes to a restore becomes a no unless it has proof.
-    pub(super) fn receive(&mut self, setup: &Setup, now: u8) -> Answer {
+    ///
+    /// Returns `None` if a restore is sent again, to replace the key of an earlier holder.
+    pub(super) fn receive(&mut self, setup: &Setup, now: u8) -> Option<Answer> {
         let Response {
             request,
             result,
@@ -143,10 +156,45 @@ impl Connection {
             !is_repair || setup.sabotage != Sabotage::RepairNotCounted
         };
 
-        if result == Ok(Reply::Ok) && !counts {
-            return request.answer(Ok(Reply::Nil));
+        if request.is_restore()
+            && let Ok(reply) = &result
+            && let Some(others) = OtherHolders::of(reply)
+        {
+            let is_first_try = request.replaced.is_none();
+            if is_first_try && counts && self.may_replace(setup, now, others) {
+                self.send_again(request, others);
+                return None;
+            }
+            return Some(request.answer(Ok(Reply::Nil)));
         }
-        request.answer(result)
+
+        if result == Ok(Reply::Ok) && !counts {
+            return Some(request.answer(Ok(Reply::Nil)));
+        }
+        Some(request.answer(result))
+    }
+
+    fn may_replace(&self, setup: &Setup, now: u8, others: OtherHolders<'_>) -> bool {
+        let now = instant(now);
+        // The only attempt of the holder is at tick 0.
+        let first_expiry = instant(TTL);
+
+        match setup.sabotage {
+            Sabotage::NoReplacement => false,
+            Sabotage::ReplacesAnyKey => self.guard.may_replace(now, others, instant(u8::MAX)),
+            Sabotage::ReplacesAfterSilence => now.saturating_add(others.time_left) < first_expiry,
+            _ => self.guard.may_replace(now, others, first_expiry),
+        }
+    }
+
+    /// Enqueues the second try of a restore, which replaces the keys of these holders.
+    fn send_again(&mut self, restore: Request, others: OtherHolders<'_>) {
+        let tokens = str::from_utf8(others.tokens).unwrap();
+        self.enqueue(Request {
+            replaced: Some(tokens.to_owned()),
+            is_late: false,
+            ..restore
+        });
     }
 
     /// Fails the commands that the server has not executed, because its process has ended.
@@ -193,6 +241,16 @@ impl Connection {
 impl Request {
     const fn is_restore(&self) -> bool {
         matches!(self.overridden, Some(Override::Restore(_)))
+    }
+
+    fn script(&self) -> MemoryScript {
+        match (self.overridden, &self.replaced) {
+            (Some(Override::Restore(number)), Some(tokens)) => {
+                MemoryScript::Replace(number, tokens.clone())
+            }
+            (Some(overridden), _) => MemoryScript::Override(overridden),
+            (None, _) => MemoryScript::OfIntent,
+        }
     }
 
     pub(super) const fn answer(&self, result: Result<Reply, Fault>) -> Answer {

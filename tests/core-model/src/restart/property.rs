@@ -5,7 +5,7 @@ use stateright::Property;
 
 use super::rival::Rival;
 use super::server::Server;
-use super::setup::{Reach, Setup, instant};
+use super::setup::{Client, Reach, Setup, instant};
 use super::world::World;
 use crate::property::ONE_HOLDER;
 
@@ -15,9 +15,12 @@ pub const NO_FALSE_HOLD: &str = "a lease that another client has had is not held
 pub const LEASE_IS_KEPT: &str = "the lease is kept";
 /// A lease is refused, or reported as expired by its release, only if a majority has lacked its key.
 pub const LOSS_HAS_CAUSE: &str = "a lease is lost only if a majority has lacked its key";
+/// No command of the holder removes or replaces a key of the rival.
+pub const LATER_KEY_STAYS: &str = "the key of a later holder is not replaced";
 pub(super) const TOKENS_GROW: &str = "a lease keeps its fencing token, and the next one is higher";
 const KEYS_OUTLAST: &str = "a majority keeps the restored key until the lease ends";
-const NO_KEY_IS_LEFT: &str = "a lease that has ended leaves no key";
+/// After a release or a failed acquire, no server has the key once all replies have arrived.
+pub const NO_KEY_IS_LEFT: &str = "a lease that has ended leaves no key";
 
 /// A situation that must occur on some path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +35,12 @@ pub enum Situation {
     RivalFollowed,
     /// The rival has had the lease too, and the holder has learnt of its loss.
     OverlapNoticed,
+    /// A server has loaded the key of an earlier holder. It has that of the holder at the horizon.
+    EarlierKeyReplaced,
+    /// A server has loaded the key of the holder, and still has it at the horizon.
+    OwnKeyKept,
+    /// A server has loaded the key of a later holder, and the holder has learnt of its loss.
+    LaterKeyNoticed,
 }
 
 pub(super) fn properties(setup: &Setup) -> Vec<Property<Setup>> {
@@ -39,6 +48,9 @@ pub(super) fn properties(setup: &Setup) -> Vec<Property<Setup>> {
         Property::always(NO_FALSE_HOLD, |_, world: &World| world.has_no_false_hold()),
         Property::always(LOSS_HAS_CAUSE, |_, world: &World| {
             world.broken != Some(LOSS_HAS_CAUSE)
+        }),
+        Property::always(LATER_KEY_STAYS, |_, world: &World| {
+            world.broken != Some(LATER_KEY_STAYS)
         }),
         Property::always(TOKENS_GROW, |setup, world: &World| world.tokens_grow(setup)),
         Property::always(NO_KEY_IS_LEFT, |_, world: &World| world.leaves_no_key()),
@@ -65,10 +77,7 @@ pub(super) fn properties(setup: &Setup) -> Vec<Property<Setup>> {
 
 fn sometimes(situation: Situation) -> Property<Setup> {
     match situation {
-        Situation::Kept => Property::sometimes("Kept", |setup: &Setup, world: &World| {
-            let is_over = world.now == setup.horizon && world.has_had_all_faults();
-            is_over && world.is_quiet() && world.is_held()
-        }),
+        Situation::Kept => Property::sometimes("Kept", |setup, world: &World| world.is_kept(setup)),
         Situation::Refused => Property::sometimes("Refused", |_, world: &World| world.is_refused()),
         Situation::EndedDuringGuard => {
             Property::sometimes("EndedDuringGuard", |_, world: &World| {
@@ -83,6 +92,18 @@ fn sometimes(situation: Situation) -> Property<Setup> {
         Situation::OverlapNoticed => Property::sometimes("OverlapNoticed", |_, world: &World| {
             world.has_overlapped && world.is_refused()
         }),
+        Situation::EarlierKeyReplaced => {
+            Property::sometimes("EarlierKeyReplaced", |setup, world: &World| {
+                world.is_kept(setup) && world.has_own_key_after(Client::EarlierHolder)
+            })
+        }
+        Situation::OwnKeyKept => Property::sometimes("OwnKeyKept", |setup, world: &World| {
+            world.is_kept(setup) && world.has_own_key_after(Client::Holder)
+        }),
+        Situation::LaterKeyNoticed => Property::sometimes("LaterKeyNoticed", |_, world: &World| {
+            let has_later_key = matches!(world.loaded_key, Some((_, Client::Rival)));
+            has_later_key && world.has_overlapped && world.is_refused()
+        }),
     }
 }
 
@@ -91,13 +112,25 @@ impl World {
         self.restarts_left == 0 && self.key_losses_left == 0
     }
 
+    fn is_kept(&self, setup: &Setup) -> bool {
+        let is_over = self.now == setup.horizon && self.has_had_all_faults();
+        is_over && self.is_quiet() && self.is_held()
+    }
+
+    /// Returns whether a server has loaded the key of this client, and has that of the holder.
+    fn has_own_key_after(&self, client: Client) -> bool {
+        self.loaded_key.is_some_and(|(node, owner)| {
+            owner == client && self.servers[node].has(self.now, self.machine.token())
+        })
+    }
+
     fn is_refused(&self) -> bool {
         self.machine.state() == LeaseState::Lost(LossReason::Refused)
     }
 
     /// Returns whether the lease is held although each check and restore has its reply.
     fn is_confirmed(&self) -> bool {
-        self.is_held() && self.is_quiet()
+        self.is_held() && self.is_quiet() && self.unseen_losses == 0
     }
 
     fn has_no_false_hold(&self) -> bool {

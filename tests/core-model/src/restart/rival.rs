@@ -1,29 +1,42 @@
-//! The other client, whose acquire is a single step.
+//! The other clients, whose acquires are single steps.
 
-use redlock_core::{Fault, LeaseMachine, Output, Patience, Problem, Token};
+use redlock_core::{Fault, Instant, LeaseMachine, MemoryScript, Output, Patience, Problem, Token};
 
 use super::server::Server;
-use super::setup::{Sabotage, Setup, instant};
+use super::setup::{Client, Sabotage, Setup};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Rival {
     Waiting,
     Holding(Token),
-    Done,
+    Done(Token),
+}
+
+impl Rival {
+    /// Returns the token with which the rival has got the lease.
+    pub(super) const fn token(self) -> Option<Token> {
+        match self {
+            Self::Waiting => None,
+            Self::Holding(token) | Self::Done(token) => Some(token),
+        }
+    }
 }
 
 /// Makes one attempt at all servers. Returns the machine if it has got the lease.
-pub(super) fn acquire(setup: &Setup, now: u8, servers: &mut [Server]) -> Option<LeaseMachine> {
-    let mut machine = setup.machine(1, now);
-    machine
-        .acquire(instant(now), Patience::Attempts(1))
-        .unwrap();
+pub(super) fn acquire(
+    setup: &Setup,
+    client: Client,
+    now: Instant,
+    servers: &mut [Server],
+) -> Option<LeaseMachine> {
+    let mut machine = setup.machine(client, now);
+    machine.acquire(now, Patience::Attempts(1)).unwrap();
 
     loop {
         let command = match machine.poll_output() {
             Output::Send(command) => command,
             Output::Event(_) => continue,
-            Output::Wait(_) => return machine.is_held(instant(now)).then_some(machine),
+            Output::Wait(_) => return machine.is_held(now).then_some(machine),
         };
 
         let server = &mut servers[command.node.index()];
@@ -32,8 +45,9 @@ pub(super) fn acquire(setup: &Setup, now: u8, servers: &mut [Server]) -> Option<
         let result = if is_kept_back && setup.sabotage != Sabotage::NoGuard {
             Err(Fault::NotExecuted(Problem::Starting.cause()))
         } else {
-            Ok(server.execute(now, &command, &machine.extras(&command), None))
+            let extras = machine.extras(&command);
+            Ok(server.execute(now, &command, &extras, &MemoryScript::OfIntent))
         };
-        machine.handle_reply(instant(now), command.id, result);
+        machine.handle_reply(now, command.id, result);
     }
 }

@@ -1,10 +1,10 @@
-//! A server with its run and its mark.
+//! A server with its run, its mark and its snapshot.
 
 use std::time::Duration;
 
 use redlock_core::{
-    Command, CommandExtras, Instant, MemoryNode, MemoryScript, Override, Pttl, Reply, RestartGuard,
-    RunInfo, RunReport, Token,
+    Command, CommandExtras, Instant, MemoryNode, MemoryScript, Pttl, Reply, RestartGuard, RunInfo,
+    RunReport, Token,
 };
 
 use super::setup::{instant, ticks};
@@ -13,6 +13,8 @@ use crate::setup::{FENCING_KEY, RESOURCE};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Server {
     node: MemoryNode,
+    /// The data with which the next run begins.
+    snapshot: MemoryNode,
     /// The number of restarts so far.
     pub(super) run: u8,
     started_at: Instant,
@@ -26,6 +28,7 @@ impl Server {
     pub(super) fn new() -> Self {
         Self {
             node: MemoryNode::new(),
+            snapshot: MemoryNode::new(),
             run: 0,
             started_at: Instant::EPOCH,
             is_marked: true,
@@ -33,8 +36,21 @@ impl Server {
         }
     }
 
+    pub(super) fn take_snapshot(&mut self) {
+        self.snapshot = self.node.clone();
+    }
+
+    pub(super) fn has_unsaved_changes(&self) -> bool {
+        self.snapshot != self.node
+    }
+
+    /// Returns the remaining ttl of the key in the snapshot, if that has this token.
+    pub(super) fn ttl_in_snapshot(&self, now: u8, token: Token) -> Option<Duration> {
+        has(&self.snapshot, now, token).then(|| ttl(&self.snapshot, now))
+    }
+
     pub(super) fn restart(&mut self, now: u8) {
-        self.node = MemoryNode::new();
+        self.node = self.snapshot.clone();
         self.run += 1;
         self.started_at = instant(now);
         self.is_marked = false;
@@ -75,35 +91,51 @@ impl Server {
 
     pub(super) fn execute(
         &mut self,
-        now: u8,
+        now: Instant,
         command: &Command,
         extras: &CommandExtras,
-        overridden: Option<Override>,
+        script: &MemoryScript,
     ) -> Reply {
-        let script = overridden.map_or(MemoryScript::OfIntent, MemoryScript::Override);
         let intent = &command.intent;
         self.node
-            .execute_script(instant(now), RESOURCE, intent, extras, &script, None)
+            .execute_script(now, RESOURCE, intent, extras, script, None)
     }
 
     pub(super) fn remove_key(&mut self, now: u8) {
         self.node.remove(instant(now), RESOURCE);
     }
 
+    /// Removes the key and the fencing counter. The mark is a script, so it stays.
+    pub(super) fn flush(&mut self) {
+        self.node = MemoryNode::new();
+    }
+
+    pub(super) fn has_any_key(&self, now: u8) -> bool {
+        self.node.get(instant(now), RESOURCE).is_some()
+    }
+
     pub(super) fn has(&self, now: u8, token: Token) -> bool {
-        self.node.get(instant(now), RESOURCE) == Some(token.to_hex().as_str())
+        has(&self.node, now, token)
     }
 
     /// Returns the remaining ttl of the key.
     pub(super) fn ttl(&self, now: u8) -> Duration {
-        match self.node.pttl(instant(now), RESOURCE) {
-            Pttl::Expires(left) => left,
-            Pttl::NoKey | Pttl::NoExpiry => Duration::ZERO,
-        }
+        ttl(&self.node, now)
     }
 
     pub(super) fn counter(&self, now: u8) -> u64 {
         let counter = self.node.get(instant(now), FENCING_KEY);
         counter.map_or(0, |counter| counter.parse().unwrap())
+    }
+}
+
+fn has(node: &MemoryNode, now: u8, token: Token) -> bool {
+    node.get(instant(now), RESOURCE) == Some(token.to_hex().as_str())
+}
+
+fn ttl(node: &MemoryNode, now: u8) -> Duration {
+    match node.pttl(instant(now), RESOURCE) {
+        Pttl::Expires(left) => left,
+        Pttl::NoKey | Pttl::NoExpiry => Duration::ZERO,
     }
 }

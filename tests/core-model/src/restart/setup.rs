@@ -17,8 +17,20 @@ pub struct Setup {
     /// The number of restarts on the whole path.
     pub restarts: u8,
     /// How often on the whole path a server loses the key without a restart. If it does, there is
-    /// no rival.
+    /// no rival, unless `later_holder` is set.
     pub key_losses: u8,
+    /// The number of snapshots on the whole path. A server restarts from its last one.
+    pub snapshots: u8,
+    /// If set, each server begins with a snapshot that has the key of an earlier holder. That
+    /// holder has acquired the lease this many ticks before the path begins.
+    pub earlier_holder: Option<u8>,
+    /// If set, the rival may get the lease after a server has lost the key.
+    pub later_holder: Option<LaterHolder>,
+    /// Whether the probe of each tick reads the key of the holder. Otherwise it reads that of
+    /// another lease.
+    pub probes_read_key: bool,
+    /// Whether the holder is cut off from the first run of each server, once it has the lease.
+    pub is_cut_off: bool,
     /// The last tick at which a server restarts or loses the key.
     pub last_fault: u8,
     /// How soon the holder reaches a new run.
@@ -46,6 +58,19 @@ pub struct Setup {
     pub coverage: Vec<Situation>,
 }
 
+/// The settings of a rival that gets the lease after a server has lost the key of the holder.
+#[derive(Clone, Copy, Debug)]
+pub struct LaterHolder {
+    /// The ttl of its lease.
+    pub ttl: u8,
+    /// For how long after its acquire no server restarts.
+    pub ticks_before_restart: u8,
+    /// Whether a server may restart from a snapshot that lacks its key.
+    pub may_be_forgotten: bool,
+    /// Whether it may release a key that a server has loaded, before the holder has lost the lease.
+    pub may_release_unseen: bool,
+}
+
 /// How soon the holder reaches a new run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
@@ -70,6 +95,14 @@ pub enum Sabotage {
     NoRestore,
     /// A repair that has stored the key counts as one that has failed.
     RepairNotCounted,
+    /// A restore replaces no key.
+    NoReplacement,
+    /// A restore replaces a key whenever that expires.
+    ReplacesAnyKey,
+    /// A restore replaces a key although the holder has not seen the previous run end.
+    ReplacesAfterSilence,
+    /// The machine is not told that a probe has not found its key.
+    ProbeIgnored,
 }
 
 impl Setup {
@@ -82,6 +115,11 @@ impl Setup {
             horizon: 4,
             restarts: 1,
             key_losses: 0,
+            snapshots: 0,
+            earlier_holder: None,
+            later_holder: None,
+            probes_read_key: false,
+            is_cut_off: false,
             last_fault: 2,
             reach: Reach::WithinGuard,
             renewal: Some(2),
@@ -98,10 +136,14 @@ impl Setup {
     }
 
     /// Creates the machine of a client, which has read its wall clock at `now`.
-    pub(super) fn machine(&self, client: usize, now: u8) -> LeaseMachine {
+    pub(super) fn machine(&self, client: Client, now: Instant) -> LeaseMachine {
         let renewal = self.renewal.map(ticks).map_or(Renewal::Off, Renewal::Every);
+        let ttl = match (client, self.later_holder) {
+            (Client::Rival, Some(later)) => later.ttl,
+            _ => TTL,
+        };
         let mut config = Config::builder()
-            .ttl(ticks(TTL))
+            .ttl(ticks(ttl))
             .operation_timeout(ticks(1))
             .auto_renew(renewal);
         if let Some(repair) = self.repair {
@@ -116,15 +158,22 @@ impl Setup {
             spec = spec.with_fencing(FENCING_KEY).unwrap();
         }
 
-        let mut machine = LeaseMachine::new(spec, base_token(client), 0);
-        let wall_clock = instant(now).since_epoch().as_micros() as u64 + client as u64;
-        machine.set_wall_clock(instant(now), wall_clock);
+        let mut machine = LeaseMachine::new(spec, base_token(client as usize), 0);
+        let wall_clock = now.since_epoch().as_micros() as u64 + client as u64;
+        machine.set_wall_clock(now, wall_clock);
         machine
     }
 }
 
-/// Lies beyond each horizon, so that no key expires.
-const TTL: u8 = 20;
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Client {
+    Holder,
+    Rival,
+    EarlierHolder,
+}
+
+/// The ttl of the holder. It lies beyond each horizon, so that no key expires.
+pub const TTL: u8 = 20;
 
 pub(super) fn ticks(number: u8) -> Duration {
     Duration::from_secs(number.into())

@@ -10,10 +10,10 @@ use redlock_core::{
 use super::action::Action;
 use super::connection::{Answer, Connection, Request};
 use super::loss::Gaps;
-use super::property::{LOSS_HAS_CAUSE, NO_FALSE_HOLD, TOKENS_GROW};
+use super::property::{LATER_KEY_STAYS, LOSS_HAS_CAUSE, NO_FALSE_HOLD, TOKENS_GROW};
 use super::rival::{self, Rival};
 use super::server::Server;
-use super::setup::{Sabotage, Setup, instant};
+use super::setup::{Client, Sabotage, Setup, instant, ticks};
 
 /// The state of a model with restarts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -26,6 +26,12 @@ pub struct World {
     pub(super) rival: Rival,
     pub(super) restarts_left: u8,
     pub(super) key_losses_left: u8,
+    pub(super) snapshots_left: u8,
+    /// The server that has restarted last, and whose key it has loaded, if any.
+    pub(super) loaded_key: Option<(usize, Client)>,
+    /// One bit for each server that has lost the key, until a probe or a restart lets the holder
+    /// check it. Only set in a model with a later holder.
+    pub(super) unseen_losses: u8,
     /// The fencing token with which the holder has acquired the lease.
     pub(super) fencing: Option<FencingToken>,
     /// The rival has got the lease while the holder relied on it.
@@ -43,12 +49,15 @@ impl World {
     pub(super) fn new(setup: &Setup) -> Self {
         let mut world = Self {
             now: 0,
-            machine: setup.machine(0, 0),
+            machine: setup.machine(Client::Holder, instant(0)),
             connections: vec![Connection::new(&Server::new()); setup.nodes],
             servers: vec![Server::new(); setup.nodes],
             rival: Rival::Waiting,
             restarts_left: setup.restarts,
             key_losses_left: setup.key_losses,
+            snapshots_left: setup.snapshots,
+            loaded_key: None,
+            unseen_losses: 0,
             fencing: None,
             has_overlapped: false,
             recovering: 0,
@@ -56,6 +65,10 @@ impl World {
             gaps: Gaps::default(),
             broken: None,
         };
+        if let Some(age) = setup.earlier_holder {
+            world.save_earlier_key(setup, age);
+        }
+
         let patience = Patience::Attempts(1);
         world.machine.acquire(instant(0), patience).unwrap();
         world.drive(setup, Vec::new());
@@ -65,8 +78,20 @@ impl World {
                 world.execute(node);
                 world.reply(setup, node);
             }
+            world.connections[node].is_cut_off = setup.is_cut_off;
         }
         world
+    }
+
+    /// Lets an earlier holder acquire the lease `age` ticks ago, and release it after a snapshot.
+    fn save_earlier_key(&mut self, setup: &Setup, age: u8) {
+        let acquired_at = instant(0).saturating_sub(ticks(age));
+        rival::acquire(setup, Client::EarlierHolder, acquired_at, &mut self.servers).unwrap();
+
+        for server in &mut self.servers {
+            server.take_snapshot();
+            server.remove_key(0);
+        }
     }
 
     /// Returns the world after an action, or `None` if the rival does not get the lease.
@@ -81,15 +106,22 @@ impl World {
                 }
             }
             Action::Reply(node) => next.reply(setup, node),
+            Action::Snapshot(node) => {
+                next.snapshots_left -= 1;
+                next.servers[node].take_snapshot();
+            }
             Action::Restart(node) => next.restart(node),
             Action::RestartLosingReplies(node) => {
                 next.connections[node].lose_replies();
                 next.restart(node);
             }
             Action::LoseKey(node) => {
-                next.key_losses_left -= 1;
                 next.servers[node].remove_key(self.now);
-                next.gaps.add(node);
+                next.on_key_lost(setup, node);
+            }
+            Action::Flush(node) => {
+                next.servers[node].flush();
+                next.on_key_lost(setup, node);
             }
             Action::Connect(node) => next.connect(setup, node),
             Action::Release => next.release(setup),
@@ -112,7 +144,8 @@ impl World {
     }
 
     pub(super) fn is_connected(&self, node: usize) -> bool {
-        self.connections[node].run == self.servers[node].run
+        let connection = &self.connections[node];
+        connection.run == self.servers[node].run && !connection.is_cut_off
     }
 
     /// Returns whether the holder is connected to each current run, and has all replies.
@@ -131,7 +164,7 @@ impl World {
         for (connection, server) in self.connections.iter_mut().zip(&mut self.servers) {
             server.tick(self.now);
             connection.tick();
-            if connection.run == server.run {
+            if connection.run == server.run && !connection.is_cut_off {
                 connection.probe(self.now, server);
             }
             failed.extend(connection.fail_unsent());
@@ -139,15 +172,47 @@ impl World {
 
         self.machine.handle_timeout(instant(self.now));
         self.drive(setup, failed);
+
+        if setup.probes_read_key {
+            for node in 0..setup.nodes {
+                self.read_key(setup, node);
+            }
+        }
+    }
+
+    /// Tells the machine if the probe of this tick has not found its key.
+    fn read_key(&mut self, setup: &Setup, node: usize) {
+        // During the guard, keys are missing until they are restored.
+        if !self.is_connected(node) || self.connections[node].is_guarded() {
+            return;
+        }
+        self.unseen_losses &= !(1 << node);
+
+        let is_missing = !self.servers[node].has(self.now, self.machine.token());
+        if is_missing && setup.sabotage != Sabotage::ProbeIgnored {
+            self.machine
+                .handle_missing_key(instant(self.now), node_id(node));
+            self.drive(setup, Vec::new());
+        }
     }
 
     fn execute(&mut self, node: usize) {
+        let had_key_of_rival = self.has_key_of_rival(node);
         self.connections[node].execute(self.now, &mut self.servers[node]);
+
+        if had_key_of_rival && !self.has_key_of_rival(node) {
+            self.broken = Some(LATER_KEY_STAYS);
+        }
+    }
+
+    fn has_key_of_rival(&self, node: usize) -> bool {
+        let token = self.rival.token();
+        token.is_some_and(|token| self.servers[node].has(self.now, token))
     }
 
     fn reply(&mut self, setup: &Setup, node: usize) {
         let answer = self.connections[node].receive(setup, self.now);
-        self.drive(setup, vec![answer]);
+        self.drive(setup, Vec::from_iter(answer));
     }
 
     fn restart(&mut self, node: usize) {
@@ -156,15 +221,38 @@ impl World {
         self.servers[node].restart(self.now);
         self.connections[node].on_restart();
         self.gaps.add(node);
+        self.loaded_key = self.owner_of_key(node).map(|owner| (node, owner));
+    }
+
+    fn owner_of_key(&self, node: usize) -> Option<Client> {
+        let server = &self.servers[node];
+        if server.has(self.now, self.machine.token()) {
+            Some(Client::Holder)
+        } else if self.has_key_of_rival(node) {
+            Some(Client::Rival)
+        } else if server.has_any_key(self.now) {
+            Some(Client::EarlierHolder)
+        } else {
+            None
+        }
+    }
+
+    fn on_key_lost(&mut self, setup: &Setup, node: usize) {
+        self.key_losses_left -= 1;
+        self.gaps.add(node);
+        if setup.later_holder.is_some() {
+            self.unseen_losses |= 1 << node;
+        }
     }
 
     fn connect(&mut self, setup: &Setup, node: usize) {
         self.recovering |= 1 << node;
+        self.unseen_losses &= !(1 << node);
 
         let has_changed = self.connections[node].connect(self.now, &self.servers[node]);
         if has_changed && setup.sabotage != Sabotage::NoRestore {
-            let node = NodeId::new(u8::try_from(node).unwrap());
-            self.machine.handle_restart(instant(self.now), node);
+            self.machine
+                .handle_restart(instant(self.now), node_id(node));
         }
         self.drive(setup, Vec::new());
     }
@@ -178,7 +266,7 @@ impl World {
     }
 
     fn rival_acquires(&mut self, setup: &Setup) -> Option<()> {
-        let machine = rival::acquire(setup, self.now, &mut self.servers)?;
+        let machine = rival::acquire(setup, Client::Rival, instant(self.now), &mut self.servers)?;
         if setup.fenced && machine.fencing_token() <= self.fencing {
             self.broken = Some(TOKENS_GROW);
         }
@@ -195,8 +283,8 @@ impl World {
                     server.remove_key(self.now);
                 }
             }
+            self.rival = Rival::Done(token);
         }
-        self.rival = Rival::Done;
     }
 }
 
@@ -252,6 +340,7 @@ impl World {
             extras: self.machine.extras(&command),
             overridden: self.machine.override_of(&command),
             command,
+            replaced: None,
             is_late: false,
         };
 
@@ -301,4 +390,8 @@ impl World {
             _ => {}
         }
     }
+}
+
+fn node_id(node: usize) -> NodeId {
+    NodeId::new(u8::try_from(node).unwrap())
 }
