@@ -332,6 +332,18 @@ impl Client {
         self.process(outputs);
     }
 
+    pub(crate) fn missing_key(&mut self, now: Instant, node: NodeId) {
+        let allowed = self.machine.is_held(now) && self.machine.may_hold_at(node);
+
+        let ((), outputs) = self.input(now, allowed, |machine| {
+            machine.handle_missing_key(now, node);
+        });
+        if allowed {
+            self.promises.restarts.on_missing_key();
+        }
+        self.process(outputs);
+    }
+
     pub(crate) fn abandon_unused(&mut self, now: Instant) {
         let before = self.sent.all().len();
         self.set(LeaseMachine::cancel_hold_at_least);

@@ -21,6 +21,7 @@
 //!   span.
 //! - If admission is required, no attempt begins without it. A lease that stops or is handed over deletes nothing.
 //! - A key is restored only for a held lease, once after each restart, and with the fencing token of the lease.
+//!   The report of a missing key allows a renewal, and no restore.
 //! - In the end, every machine comes to rest.
 //! - With honest nodes there are never two holders, a quorum holds the token until the lease ends, and fencing tokens
 //!   increase. After `Released`, a quorum is free of the token for good. If no message was lost, no key is left.

@@ -43,6 +43,7 @@ pub(crate) enum InputKind {
     Reply(CommandId, ReplyKind),
     Hint(NodeId),
     Restart(NodeId),
+    MissingKey(NodeId),
     /// Print the values of the getters.
     State,
 }
@@ -176,6 +177,7 @@ fn input_kind(input: &str) -> Result<InputKind, String> {
         "state" => InputKind::State,
         "hint" => InputKind::Hint(NodeId::new(number(rest)?)),
         "restart" => InputKind::Restart(NodeId::new(number(rest)?)),
+        "missing_key" => InputKind::MissingKey(NodeId::new(number(rest)?)),
         "reply" => {
             let (id, text) = rest
                 .split_once(' ')

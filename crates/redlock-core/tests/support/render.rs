@@ -68,6 +68,10 @@ impl Renderer {
                 machine.handle_restart(now, *node);
                 Ok(())
             }
+            InputKind::MissingKey(node) => {
+                machine.handle_missing_key(now, *node);
+                Ok(())
+            }
             InputKind::State => {
                 self.state(machine, now, text);
                 Ok(())

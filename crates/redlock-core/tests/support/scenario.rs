@@ -73,6 +73,7 @@ impl Scenario {
                         | Kind::HintWithFullTimeout
                         | Kind::TakeOver
                         | Kind::Restart
+                        | Kind::MissingKey
                 );
                 let sweeps = repeat_n(
                     (Kind::ReplyToOldest, most_nodes),
@@ -90,10 +91,11 @@ impl Scenario {
             };
             match kind {
                 // The check gets the reply that the key is missing, if replies are arbitrary.
-                Kind::Restart if detail >= 64 => {
+                Kind::Restart | Kind::MissingKey if detail >= 64 => {
                     let node = 1 << (detail % setup_nodes);
                     let bytes = [client, detail];
                     step::run(&mut world, kind, &mut Bytes::new(&bytes));
+                    observe(kind, &world);
                     for reply in [NO, YES] {
                         let bytes = [client, node, reply];
                         step::run(&mut world, Kind::ReplyToOldest, &mut Bytes::new(&bytes));
@@ -127,6 +129,7 @@ pub(crate) fn scenario(nodes: Nodes) -> impl Strategy<Value = Scenario> {
         (Kind::ReplyToOne, 3),
         (Kind::PassToTimer, 1),
         (Kind::Restart, 1),
+        (Kind::MissingKey, 1),
     ];
     let frequent: Vec<_> = frequent
         .into_iter()

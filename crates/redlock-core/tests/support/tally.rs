@@ -8,7 +8,7 @@ use crate::lease_events::choices::step::Kind;
 use crate::scenario::{Nodes, Scenario};
 
 /// The situations, and how often each must occur in 300 scenarios.
-const SITUATIONS: [(&str, u32); 14] = [
+const SITUATIONS: [(&str, u32); 15] = [
     ("admitted", 50),
     ("stopped", 5),
     ("taken over", 1),
@@ -21,6 +21,7 @@ const SITUATIONS: [(&str, u32); 14] = [
     ("extended", 50),
     ("renewed", 50),
     ("not extended", 50),
+    ("checked after a missing key", 50),
     ("lost", 50),
     ("released", 50),
 ];
@@ -42,6 +43,7 @@ impl Tally {
     pub(crate) fn play(&mut self, scenario: &Scenario) {
         let (mut tokens, mut told, mut last_holder) = ([None; 3], [0; 3], None);
         let (mut hinted, mut late) = (Vec::new(), BTreeSet::new());
+        let mut sent_before = [0; 3];
         let mut last_kind = Kind::Acquire;
         scenario.play(|kind, world| {
             let cause = if kind == Kind::Admit { last_kind } else { kind };
@@ -77,6 +79,12 @@ impl Tally {
                     }
                 }
                 told[index] = client.events.len();
+
+                let has_sent = sent.len() > sent_before[index];
+                sent_before[index] = sent.len();
+                let is_check =
+                    kind == Kind::MissingKey && has_sent && client.machine().is_recovering();
+                self.count("checked after a missing key", is_check);
 
                 late.retain(|&(of, position, name): &(usize, usize, _)| {
                     let is_executed = of == index && sent[position].reply.is_some();

@@ -10,7 +10,7 @@ use redlock_core::{
 use super::bytes::Bytes;
 use super::reply;
 use super::setup::ms;
-use crate::lease_events::client::{ExtendMethod, HintMethod, Start};
+use crate::lease_events::client::{Client, ExtendMethod, HintMethod, Start};
 use crate::lease_events::world::World;
 
 /// What a step does. Its bytes choose the client, and then the details.
@@ -44,6 +44,7 @@ pub(crate) enum Kind {
     HandOver,
     TakeOver,
     Restart,
+    MissingKey,
 }
 
 impl Kind {
@@ -71,6 +72,7 @@ impl Kind {
         Some(match byte % 32 {
             24 | 25 if byte >= 96 => Self::OF_DRIVER[usize::from((byte - 96) / 32 * 2 + byte % 2)],
             30 if byte >= 224 => Self::Restart,
+            30 if byte >= 192 => Self::MissingKey,
             0..=2 => Self::Acquire,
             3..=5 => Self::Extend,
             6..=7 => Self::Release,
@@ -115,6 +117,7 @@ pub(crate) fn run(world: &mut World, kind: Kind, bytes: &mut Bytes<'_>) {
         Kind::AbandonUnused => world.clients[client].abandon_unused(world.now),
         Kind::HandOver => hand_over(world, client),
         Kind::Restart => restart(world, client, bytes.byte()),
+        Kind::MissingKey => missing_key(world, client, bytes.byte()),
         Kind::PrepareHandOver if world.clients[client].is_transferable() => {
             extend(world, client, bytes, LeaseMachine::prepare_hand_over);
         }
@@ -181,13 +184,24 @@ fn hand_over(world: &mut World, client: usize) {
 /// Tells the client that a node has restarted, which may not exist. An honest node keeps its data.
 fn restart(world: &mut World, client: usize, number: u8) {
     let client = &mut world.clients[client];
+    client.restart(world.now, node_of(client, number));
+}
+
+/// Tells the client that a read has not found its key. An honest node may still have it.
+fn missing_key(world: &mut World, client: usize, number: u8) {
+    let client = &mut world.clients[client];
+    client.missing_key(world.now, node_of(client, number));
+}
+
+/// Chooses a node, which may not exist.
+fn node_of(client: &Client, number: u8) -> NodeId {
     let nodes = client.machine().spec().nodes().len() as u8;
     let node = if number == u8::MAX {
         nodes
     } else {
         number % nodes
     };
-    client.restart(world.now, NodeId::new(node));
+    NodeId::new(node)
 }
 
 fn take_over(world: &mut World, client: usize) {

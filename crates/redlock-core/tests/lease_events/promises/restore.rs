@@ -4,7 +4,7 @@ use redlock_core::{Command, FencingToken, Intent, NodeId};
 
 use super::Promises;
 
-/// The restarts of which the machine was told since its acquire began.
+/// The restarts and missing keys of which the machine was told since its acquire began.
 #[derive(Clone, Debug)]
 pub(crate) struct Restarts {
     has_any: bool,
@@ -21,6 +21,11 @@ impl Restarts {
     pub(crate) fn on_restart(&mut self, node: NodeId) {
         self.has_any = true;
         self.unrestored |= 1 << node.index();
+    }
+
+    /// Allows checks, but no restore.
+    pub(crate) const fn on_missing_key(&mut self) {
+        self.has_any = true;
     }
 
     /// Returns whether the machine may send renewals to check its keys.
