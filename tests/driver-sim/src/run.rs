@@ -10,7 +10,6 @@ use crate::clients::recovery::{
     acquire_free_resource, hand_over, leave_useless_connections, report_frozen_node, wait_in_line,
 };
 use crate::coverage::{Situation, counted};
-use crate::defaults::faults::may_refuse_old_eviction;
 use crate::defaults::{self, Deployment, Workload};
 use crate::scenario::{Feature, Scenario};
 use crate::world::faults::disturb_nodes;
@@ -101,13 +100,6 @@ pub(crate) async fn check_after_faults(
 
     pause(scenario.restart_guard.unwrap_or(0)).await;
     (0..scenario.nodes).for_each(|node| world.state().remove_locks(node));
-    if may_refuse_old_eviction(world) {
-        for (_, manager) in &open {
-            drop(manager.lock(scenario.resources[0]).try_acquire().await);
-            pause(scenario.timeout).await;
-        }
-        pause(scenario.ttl).await;
-    }
 
     for (client, manager) in open.iter().take(4) {
         acquire_free_resource(world, *client, manager).await;

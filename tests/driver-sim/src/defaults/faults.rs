@@ -92,19 +92,8 @@ impl ServerFault {
     }
 
     fn is_used(self, workload: Workload) -> bool {
-        let gap = match (self, workload) {
-            (Self::RestartEmpty | Self::RestartFromSnapshot, Workload::Queue) => {
-                Gap::ClaimAfterCrash
-            }
-            (Self::RestartFromSnapshot, Workload::Locks) => Gap::EarlierKeyInSnapshot,
-            (Self::CacheFillsBriefly, Workload::Locks) => Gap::UnseenEviction,
-            (Self::CacheIsNearlyFull, _) => Gap::NearlyFullCache,
-            (Self::Flush, Workload::Locks) => Gap::Flush,
-            // It deletes the items, and leaves nothing to check.
-            (Self::Flush, Workload::Queue) => return false,
-            _ => return true,
-        };
-        !gap.is_open()
+        // A flush deletes the items, and leaves nothing to check.
+        !matches!((self, workload), (Self::Flush, Workload::Queue))
     }
 }
 
@@ -134,12 +123,6 @@ pub(crate) async fn disturb_server(world: &World, choices: &mut Choices) {
         }
         fault = choices.one_of(&scenario.server_faults);
     }
-}
-
-/// Returns whether clients may refuse a cache whose eviction is long over. They do so for a ttl
-/// from their next call on.
-pub(crate) fn may_refuse_old_eviction(world: &World) -> bool {
-    world.state().has_evicted() && Gap::OldEviction.is_open()
 }
 
 /// Plays a fault. Returns when the clients are protected against another one.

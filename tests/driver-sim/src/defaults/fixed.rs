@@ -1,4 +1,4 @@
-//! Plays one fixed scenario for each gap. It must fail while the gap is open, and pass afterwards.
+//! Plays fixed scenarios with the default settings. That of a gap must fail while the gap is open.
 
 use std::fmt::Debug;
 
@@ -20,8 +20,7 @@ use crate::world::runtime::{Simulated, manager};
 
 #[test]
 fn crash_gives_no_item_to_two_workers() {
-    let gap = Gap::ClaimAfterCrash;
-    play_everywhere(gap, "exclusion", async |world, server| {
+    play_everywhere(None, async |world, server| {
         let [first, second] = [0, 1].map(|it| Claims::new(&manager(&world, it), NAME).unwrap());
         first.add("item", "").await.unwrap();
         world.state().take_snapshot(server);
@@ -39,7 +38,7 @@ fn crash_gives_no_item_to_two_workers() {
 
 #[test]
 fn crash_with_the_key_of_an_earlier_holder_costs_no_lease() {
-    play_everywhere(Gap::EarlierKeyInSnapshot, "lost", async |world, server| {
+    play_everywhere(None, async |world, server| {
         let [first, second] = [0, 1].map(|client| lock(&world, client));
         let earlier = first.acquire().await.unwrap();
         world.state().take_snapshot(server);
@@ -59,7 +58,7 @@ fn crash_with_the_key_of_an_earlier_holder_costs_no_lease() {
 
 #[test]
 fn new_process_is_no_second_holder_after_a_short_eviction() {
-    play_everywhere(Gap::UnseenEviction, "exclusion", async |world, server| {
+    play_everywhere(None, async |world, server| {
         world.state().limit_memory(Policy::VolatileLru);
         let lease = lock(&world, 0).acquire().await.unwrap();
         evict_for_a_second(&world, server).await;
@@ -70,7 +69,7 @@ fn new_process_is_no_second_holder_after_a_short_eviction() {
 
 #[test]
 fn waiter_with_a_short_ttl_is_no_second_holder_after_a_short_eviction() {
-    play_everywhere(Gap::UnseenEviction, "exclusion", async |world, server| {
+    play_everywhere(None, async |world, server| {
         world.state().limit_memory(Policy::VolatileLru);
         let lease = lock(&world, 0).acquire().await.unwrap();
 
@@ -89,7 +88,7 @@ fn waiter_with_a_short_ttl_is_no_second_holder_after_a_short_eviction() {
 
 #[test]
 fn holder_is_told_of_a_flush_within_a_second() {
-    play_everywhere(Gap::Flush, "told", async |world, server| {
+    play_everywhere(None, async |world, server| {
         let lease = lock(&world, 0).acquire().await.unwrap();
         pause(1_000).await;
 
@@ -103,7 +102,7 @@ fn holder_is_told_of_a_flush_within_a_second() {
 
 #[test]
 fn cache_is_not_refused_for_an_eviction_that_is_long_over() {
-    play_everywhere(Gap::OldEviction, "progress", async |world, server| {
+    play_everywhere(None, async |world, server| {
         world.state().limit_memory(Policy::VolatileLru);
         let lock = lock(&world, 0);
         lock.acquire().await.unwrap().release().await.unwrap();
@@ -117,7 +116,7 @@ fn cache_is_not_refused_for_an_eviction_that_is_long_over() {
 
 #[test]
 fn nearly_full_cache_that_has_never_evicted_is_not_refused() {
-    play_everywhere(Gap::NearlyFullCache, "progress", async |world, server| {
+    play_everywhere(None, async |world, server| {
         world.state().limit_memory(Policy::AllKeysLru);
         world.state().fill_cache(server, 91);
 
@@ -130,47 +129,54 @@ fn nearly_full_cache_that_has_never_evicted_is_not_refused() {
 
 #[test]
 fn replica_that_loads_its_copy_holds_nothing_up() {
-    play_everywhere(Gap::LoadingReplica, "progress", async |world, server| {
-        let lease = lock(&world, 0).acquire().await.unwrap();
-        let (state, span) = (ReplicaState::Loading, 40_000);
-        world.state().disturb_replica(server, state, span);
+    play_everywhere(
+        Some((Gap::LoadingReplica, "progress")),
+        async |world, server| {
+            let lease = lock(&world, 0).acquire().await.unwrap();
+            let (state, span) = (ReplicaState::Loading, 40_000);
+            world.state().disturb_replica(server, state, span);
 
-        let other = manager(&world, 1).lock("{a}other");
-        let begun = world.now();
-        require_ok(&world, other.try_acquire().await);
-        require(&world, "progress", world.now() < begun + 2_000);
+            let other = manager(&world, 1).lock("{a}other");
+            let begun = world.now();
+            require_ok(&world, other.try_acquire().await);
+            require(&world, "progress", world.now() < begun + 2_000);
 
-        pause(span).await;
-        require(&world, "lost", lease.is_valid());
-    });
+            pause(span).await;
+            require(&world, "lost", lease.is_valid());
+        },
+    );
 }
 
 #[test]
 fn lagging_replica_fails_no_call() {
-    play_everywhere(Gap::LaggingReplica, "progress", async |world, server| {
-        for lag in [700, 3_000] {
-            cycle_with_replica(&world, server, ReplicaState::Lagging(lag)).await;
+    play_everywhere(
+        Some((Gap::LaggingReplica, "progress")),
+        async |world, server| {
+            for lag in [700, 3_000] {
+                cycle_with_replica(&world, server, ReplicaState::Lagging(lag)).await;
 
-            while !world.state().has_healthy_replica(server) {
-                pause(1_000).await;
+                while !world.state().has_healthy_replica(server) {
+                    pause(1_000).await;
+                }
             }
-        }
-    });
+        },
+    );
 }
 
 #[test]
 fn frozen_replica_fails_no_call() {
-    play_everywhere(Gap::SilentReplica, "progress", async |world, server| {
-        cycle_with_replica(&world, server, ReplicaState::Frozen).await;
-    });
+    play_everywhere(
+        Some((Gap::SilentReplica, "progress")),
+        async |world, server| {
+            cycle_with_replica(&world, server, ReplicaState::Frozen).await;
+        },
+    );
 }
 
 #[test]
 fn replica_confirms_for_a_user_without_info() {
-    let gap = Gap::ReplicaWithoutInfo;
     play(
-        gap,
-        "exclusion",
+        Some((Gap::ReplicaWithoutInfo, "exclusion")),
         &[Deployment::Plain],
         async |world, server| {
             world.state().servers[server].forbidden = &["INFO"];
@@ -182,12 +188,9 @@ fn replica_confirms_for_a_user_without_info() {
 
 #[test]
 fn replica_confirms_after_two_broken_dials() {
-    let gap = Gap::DialBreaksTwice;
-    play(
-        gap,
-        "exclusion",
-        &[Deployment::Plain],
-        async |world, server| {
+    let gap = Some((Gap::DialBreaksTwice, "exclusion"));
+    for (gap, delay) in [(gap, 0), (None, 120_000)] {
+        play(gap, &[Deployment::Plain], |world, server| async move {
             let lock = lock(&world, 0);
             let break_dials = async {
                 for _ in 0..2 {
@@ -200,30 +203,24 @@ fn replica_confirms_after_two_broken_dials() {
             let (lease, ()) = join(lock.acquire(), break_dials).await;
             lease.unwrap().release().await.unwrap();
 
-            pause(120_000).await;
+            pause(delay).await;
             acquire_in_failover(&world, &lock).await;
-        },
-    );
+        });
+    }
 }
 
 #[test]
 fn replica_confirms_on_a_connection_from_before_the_promotion() {
-    let gap = Gap::DialBeforePromotion;
-    play(
-        gap,
-        "exclusion",
-        &[Deployment::Plain],
-        async |world, server| {
-            let lock = lock(&world, 0);
-            world
-                .state()
-                .begin_fault(NodeFault::ReadOnly, server, 1_000);
-            lock.try_acquire().await.unwrap_err();
-            pause(1_000).await;
+    play(None, &[Deployment::Plain], async |world, server| {
+        let lock = lock(&world, 0);
+        world
+            .state()
+            .begin_fault(NodeFault::ReadOnly, server, 1_000);
+        lock.try_acquire().await.unwrap_err();
+        pause(1_000).await;
 
-            acquire_in_failover(&world, &lock).await;
-        },
-    );
+        acquire_in_failover(&world, &lock).await;
+    });
 }
 
 /// Lets a lock be acquired while the replica is cut off, and lets a rival ask after the failover.
@@ -294,19 +291,20 @@ fn require_ok<T>(world: &World, result: Result<T, impl Debug>) -> Option<T> {
     result.ok()
 }
 
-fn play_everywhere<F>(gap: Gap, check: &str, test: impl Fn(World, usize) -> F)
+fn play_everywhere<F>(gap: Option<(Gap, &str)>, test: impl Fn(World, usize) -> F)
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    play(gap, check, &Deployment::ALL, test);
+    play(gap, &Deployment::ALL, test);
 }
 
-/// Runs a test, which gets the number of the primary. While the gap is open, it must fail `check`
-/// in some deployment.
-fn play<F>(gap: Gap, check: &str, deployments: &[Deployment], test: impl Fn(World, usize) -> F)
+/// Runs a test, which gets the number of the primary. While its gap is open, it must fail the check
+/// of that name in some deployment.
+fn play<F>(gap: Option<(Gap, &str)>, deployments: &[Deployment], test: impl Fn(World, usize) -> F)
 where
     F: Future<Output = ()> + Send + 'static,
 {
+    let gap = gap.filter(|(gap, _)| gap.is_open());
     let mut shows_gap = false;
 
     for &deployment in deployments {
@@ -318,7 +316,7 @@ where
         });
 
         let (trace, violation) = (report.trace.unwrap(), report.violation);
-        if gap.is_open() && report.failed_checks.contains(check) {
+        if gap.is_some_and(|(_, check)| report.failed_checks.contains(check)) {
             println!("{gap:?} is open. {deployment:?}: {violation:?}");
             shows_gap = true;
         } else {
@@ -328,7 +326,7 @@ where
 
     assert_eq!(
         shows_gap,
-        gap.is_open(),
+        gap.is_some(),
         "{gap:?} is closed, and listed as open"
     );
 }

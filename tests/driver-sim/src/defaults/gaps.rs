@@ -1,39 +1,20 @@
 //! Lists the situations in which the default settings are known to fail.
 //!
 //! While a gap is open, the random runs leave its fault out or excuse its failures, and its fixed
-//! scenario must fail. To close a gap, delete its line in [`OPEN`].
+//! scenario must fail. To close a gap, delete its line in [`OPEN`], and then its variant.
 
 /// The gaps that the library has.
 const OPEN: &[Gap] = &[
-    Gap::ClaimAfterCrash,
-    Gap::EarlierKeyInSnapshot,
-    Gap::UnseenEviction,
-    Gap::Flush,
-    Gap::OldEviction,
-    Gap::NearlyFullCache,
     Gap::LoadingReplica,
     Gap::LaggingReplica,
     Gap::SilentReplica,
     Gap::ReplicaWithoutInfo,
     Gap::DialBreaksTwice,
-    Gap::DialBeforePromotion,
 ];
 
 /// A situation in which the default settings give two holders, lose a lease or fail a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Gap {
-    /// A crash loses a claim, and a second worker gets the item while the first one works.
-    ClaimAfterCrash,
-    /// A server starts with the key of an earlier holder, and the present one loses its lease.
-    EarlierKeyInSnapshot,
-    /// A cache evicts a lock and has room again. A client that has not seen that gets the lock.
-    UnseenEviction,
-    /// A server is flushed, and a holder is told only at its next renewal.
-    Flush,
-    /// A client refuses a cache for an eviction that is long over.
-    OldEviction,
-    /// A client refuses a cache that is over 90 % full, and has never evicted.
-    NearlyFullCache,
     /// Calls wait and fail while the replica loads its copy.
     LoadingReplica,
     /// Calls fail while the replica is further behind than the operation timeout.
@@ -43,11 +24,8 @@ pub(crate) enum Gap {
     /// The user may send `WAIT` but not `INFO`. No replica confirms, so a failover loses a lock.
     ReplicaWithoutInfo,
     /// Two connections in a row break at the first `INFO` of a manager. It takes the server for a
-    /// proxy, and never asks again. So no replica confirms.
+    /// proxy, and asks again only after a minute. Until then no replica confirms.
     DialBreaksTwice,
-    /// A plain URL leads to a replica, which is promoted and keeps its connections. No replica
-    /// confirms their writes until the next periodic `INFO`.
-    DialBeforePromotion,
 }
 
 impl Gap {

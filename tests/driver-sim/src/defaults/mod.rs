@@ -9,7 +9,6 @@ mod protections;
 use redlock_core::Config;
 
 use self::faults::FaultGroup;
-use self::gaps::Gap;
 use crate::choices::{Choices, Millis, millis};
 use crate::cluster::{self, on_cluster};
 use crate::scenario::{Client, ConnectionKind, Feature, NodeFault, Scenario};
@@ -150,11 +149,6 @@ fn restrict_to_group(
     scenario
         .node_faults
         .retain(|it| !belongs_to_other_group(it));
-
-    let has_plain_replica = deployment == Deployment::Plain && scenario.has_replicas;
-    if has_plain_replica && Gap::DialBeforePromotion.is_open() {
-        scenario.node_faults.retain(|it| *it != NodeFault::ReadOnly);
-    }
 
     if group == FaultGroup::Connections {
         return;

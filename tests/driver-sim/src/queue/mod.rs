@@ -12,7 +12,6 @@ use redlock_core::{Config, Renewal};
 
 use self::worker::{HeldBack, Ledger, Worker};
 use crate::choices::{Choices, duration};
-use crate::defaults::faults::may_refuse_old_eviction;
 use crate::defaults::{self, Deployment, Workload};
 use crate::run::{check_no_leak, end_faults, simulate};
 use crate::scenario::{CommandFault, Feature, NodeFault, Scenario};
@@ -104,15 +103,6 @@ async fn phases(world: World, mut choices: Choices) {
         has_had_faults || counts.claimed == 0,
         format_args!("{counts:?}"),
     );
-
-    if may_refuse_old_eviction(&world) {
-        for worker in &open {
-            _ = worker
-                .queue
-                .add(&format!("late{}", worker.client), [0])
-                .await;
-        }
-    }
 
     pause(2 * scenario.ttl).await;
     open[0].drain().await;

@@ -26,6 +26,8 @@ listed! {
         FencedTakeOver,
         Restore,
         Mark,
+        /// The mark of any count of evictions.
+        EvictionMark,
         Extend,
         ExtendAll,
         Delete,
@@ -40,6 +42,10 @@ impl Script {
     pub(crate) fn of(words: &[String]) -> Option<Self> {
         match words[0].as_str() {
             "EVAL" => Some(Self::by_text(&words[1])),
+            // Only marks have no key.
+            "EVALSHA" if words[2] == "0" && Self::by_digest(&words[1]) != Self::Mark => {
+                Some(Self::EvictionMark)
+            }
             "EVALSHA" => Some(Self::by_digest(&words[1])),
             _ => None,
         }
@@ -53,10 +59,6 @@ impl Script {
             }
             Self::TakeOver => Override::TakeOver(parse_token(arguments[2]).unwrap()),
             Self::FencedTakeOver => Override::TakeOver(parse_token(arguments[3]).unwrap()),
-            Self::Restore => {
-                let number = arguments.get(2).map(|number| number.parse().unwrap());
-                Override::Restore(number.and_then(FencingToken::new))
-            }
             _ => return None,
         })
     }
@@ -64,6 +66,9 @@ impl Script {
     fn by_text(text: &str) -> Self {
         if let Some((script, _)) = PUBLIC.iter().find(|(_, public)| *public == text) {
             return *script;
+        }
+        if text.starts_with("return 'redlock: evicted'") {
+            return Self::EvictionMark;
         }
         if super::queue::find_script(text).is_some() {
             return Self::Queue;
@@ -164,8 +169,7 @@ impl fmt::Display for Readable<'_> {
                 (_, 0, _) if Script::of(self.0) == Some(Script::Queue) => {
                     write!(f, " {}", super::queue::find_script(word).unwrap().name)?;
                 }
-                ("EVAL", 0, _) => write!(f, " {:?}", Script::by_text(word))?,
-                ("EVALSHA", 0, _) => write!(f, " {:?}", Script::by_digest(word))?,
+                ("EVAL" | "EVALSHA", 0, _) => write!(f, " {:?}", Script::of(self.0).unwrap())?,
                 ("EVAL" | "EVALSHA", 1, _) => {}
                 (_, _, Some(token)) => write!(f, " {}", Short(token))?,
                 (_, _, None) => write!(f, " {word}")?,

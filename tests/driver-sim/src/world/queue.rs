@@ -120,7 +120,10 @@ impl State {
         };
         let has_written = match (script.kind(), &reply) {
             (_, Reply::Error(_))
-            | (QueueScript::Backlog | QueueScript::Counts | QueueScript::List, _) => false,
+            | (
+                QueueScript::Probe | QueueScript::Backlog | QueueScript::Counts | QueueScript::List,
+                _,
+            ) => false,
             (QueueScript::Claim, _) => {
                 let granted = Vec::from_iter(replies.iter().filter_map(number_and_id));
                 server

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use redlock_core::{CommandExtras, HolderInfo, Intent, MemoryScript, Override, Reply, Ttl};
+use redlock_core::{
+    CommandExtras, FencingToken, HolderInfo, Intent, MemoryScript, Override, Reply, Ttl,
+};
 use redlock_driver::Holder;
 use redlock_tests::harness::bulk;
 
@@ -131,6 +133,9 @@ impl State {
                 let script = Script::of(&command.words).unwrap();
                 if script == Script::Queue {
                     return self.run_queue_script(link, &words);
+                }
+                if script == Script::EvictionMark {
+                    return self.run_eviction_mark(link, name, words[1]);
                 }
                 if !server.scripts.contains(&script) {
                     if name == "EVALSHA" {
@@ -264,8 +269,9 @@ impl State {
         let ttl = || Ttl::from_millis(arguments[1].parse().unwrap()).expect("a ttl is not zero");
         let mut extras = CommandExtras::default();
         let (role, intent) = match script {
-            Script::Nothing | Script::Mark => return Reply::Int(0),
-            Script::Restore => match arguments.get(2) {
+            Script::Nothing | Script::Mark | Script::EvictionMark => return Reply::Int(0),
+            // Its last argument has the tokens that it replaces.
+            Script::Restore => match arguments.get(3) {
                 Some(_) => {
                     let fence = (*keys.split_off_last().unwrap()).into();
                     let ttl = ttl();
@@ -322,6 +328,10 @@ impl State {
             let replacement = parse_token(arguments[2]).unwrap();
             self.history.replaced.insert(replacement, token);
             MemoryScript::DelayedRelease(replacement)
+        } else if script == Script::Restore {
+            let (replaced, others) = arguments.split_last().unwrap();
+            let number = others.get(2).map(|number| number.parse().unwrap());
+            MemoryScript::Replace(number.and_then(FencingToken::new), (*replaced).to_owned())
         } else {
             MemoryScript::of(script.overridden(arguments), None)
         };
