@@ -86,6 +86,8 @@ fn queue(url: &str) -> Claims<Tokio> {
     let config = Config::builder()
         .ttl(TTL)
         .operation_timeout(Duration::from_millis(400))
+        // The server loses no write, and is killed so often that the guard would never end.
+        .restart_guard(Duration::ZERO)
         .build()
         .unwrap();
     let queue = Claims::new(&Manager::single(url, config).unwrap(), QUEUE).unwrap();

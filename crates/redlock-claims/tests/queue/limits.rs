@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use redis::cmd;
 use redlock_claims::{Claims, Error, MAX_PAYLOAD};
-use redlock_tests::harness::{HANG_LIMIT, Relay, Server, may_own_servers};
+use redlock_tests::harness::{HANG_LIMIT, Relay, Server, may_own_servers, wait_until};
 use redlock_tokio::{Config, Manager};
 
 use crate::support::{Fixture, claim, ms, next, numbers, queue};
@@ -154,7 +154,7 @@ async fn serial_burst_of_adds_succeeds_with_the_default_timeout() {
 }
 
 #[tokio::test]
-async fn cache_near_its_limit_takes_no_item_if_it_could_evict_that() {
+async fn full_cache_that_evicts_takes_no_item_if_it_could_evict_that() {
     redlock_tests::needs!(ServerErrors, Administration);
     if !may_own_servers() {
         return;
@@ -165,6 +165,13 @@ async fn cache_near_its_limit_takes_no_item_if_it_could_evict_that() {
             .arg("--maxmemory", "64mb")
             .arg("--maxmemory-policy", policy)
             .start();
+        server.set_px("old page", "", HANG_LIMIT);
+        server.config_set("maxmemory", "1");
+        wait_until("the page is evicted", HANG_LIMIT, || {
+            server.get("old page").is_none()
+        });
+        server.config_set("maxmemory", "64mb");
+
         let queue = queue(&server.url(), "cached", |settings| settings);
         queue.add("early", "").await.unwrap();
 

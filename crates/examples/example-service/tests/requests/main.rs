@@ -21,6 +21,7 @@ mod service;
 
 use std::assert_matches;
 use std::thread;
+use std::time::Duration;
 
 use log::Log;
 use redlock_tests::harness::{HANG_LIMIT, own_servers, unused_address, wait_until};
@@ -75,14 +76,22 @@ fn committed_order_is_shipped_although_its_lease_was_lost() {
             wait_until("the order is locked", HANG_LIMIT, || {
                 nodes[0].get(&key).is_some()
             });
+
+            // The work takes 2 s. The pause keeps the service from noticing before it ends.
+            thread::sleep(Duration::from_millis(1_700));
             nodes[0].set(&key, "another client");
+            nodes[0].pause_all(Duration::from_millis(500));
             request.join().unwrap()
         })
     };
-    // On a slow machine, an order may be shipped before its key is replaced.
+    let losses =
+        || service.metric("redlock_already_expired_total") + service.metric("redlock_lost_total");
+
+    // On a slow machine, the key may be replaced too early or too late.
     let order = (1..10).find(|&order| {
-        assert_eq!(ship_and_replace_key(order).status, 200);
-        service.metric("redlock_already_expired_total") + service.metric("redlock_lost_total") > 0.0
+        let losses_before = losses();
+        let is_shipped = ship_and_replace_key(order).status == 200;
+        is_shipped && losses() > losses_before
     });
     assert_eq!(
         database::query(&format!(

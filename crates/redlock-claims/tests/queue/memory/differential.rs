@@ -55,6 +55,7 @@ fn step() -> impl Strategy<Value = Step> {
         8 => (Just(Claim), claim()),
         3 => (Just(Claim), vec(claim(), 2..5).prop_map(|calls| calls.concat())),
         1 => (Just(Prolong), vec![token(), ttl()]),
+        1 => (Just(Probe), vec![token()]),
         3 => (Just(Complete), vec![token()]),
         2 => (Just(Complete), vec(token(), 2..5)),
         1 => (Just(Counts), vec![words(&["dead"]), delay()]),
@@ -88,7 +89,7 @@ fn compare(steps: &[Step]) -> Vec<Reply> {
         });
         let keys: Vec<_> = ["items"]
             .into_iter()
-            .chain(names.unwrap().split(", "))
+            .chain(names.into_iter().flat_map(|names| names.split(", ")))
             .map(|key| fixture.key(key))
             .collect();
         // The test sets the clock.

@@ -80,18 +80,25 @@ fn terminal_shows_the_configuration() {
 
 #[test]
 fn cron_is_told_of_a_server_that_is_evicting() {
-    let Some(servers) = Servers::start(Configuration::CanEvict) else {
+    if !may_own_servers() {
         return;
-    };
-    servers.primary.config_set("maxmemory", "64mb");
-    redis::cmd("SETRANGE")
-        .arg("ballast")
-        .arg(58 << 20)
-        .arg("x")
-        .exec(&mut servers.primary.connection())
-        .unwrap();
+    }
+    let builder = Server::builder().direct();
+    let server = builder.arg("--maxmemory-policy", "volatile-lru").start();
+    let mut ballast = redis::cmd("SETRANGE");
+    ballast.arg("ballast").arg(58 << 20).arg("x");
+    ballast.exec(&mut server.connection()).unwrap();
 
-    Finished::of(&mut cron_line(&servers.primary.url())).assert(69, "the server is evicting keys");
+    server.set_px("page", "", HANG_LIMIT);
+    server.config_set("maxmemory", "1");
+    wait_until("the page is evicted", HANG_LIMIT, || {
+        server.get("page").is_none()
+    });
+
+    let used: u64 = server.info("used_memory").unwrap().parse().unwrap();
+    server.config_set("maxmemory", &(used + used / 20).to_string());
+
+    Finished::of(&mut cron_line(&server.url())).assert(69, "the server is evicting keys");
 }
 
 #[test]
