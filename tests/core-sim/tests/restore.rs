@@ -10,6 +10,7 @@ fn holders_that_reach_the_server_within_the_guard_keep_their_leases() {
         Mode::Restore,
         &[
             Coverage::Restored,
+            Coverage::KeyMissed,
             Coverage::KeptBack,
             Coverage::Renewed,
             Coverage::Released,

@@ -117,6 +117,8 @@ pub enum Coverage {
     Restarted,
     /// A holder set its key again after a restart, with proof.
     Restored,
+    /// A probe did not find the key of a holder.
+    KeyMissed,
     /// A machine got a hint for a key that it watches.
     Hinted,
     /// A hint caused an attempt.
@@ -151,7 +153,7 @@ pub enum Coverage {
 
 impl Coverage {
     /// All situations.
-    pub const ALL: [Self; 71] = [
+    pub const ALL: [Self; 72] = [
         Self::Acquired,
         Self::AcquiredBoth,
         Self::AcquiredLater,
@@ -208,6 +210,7 @@ impl Coverage {
         Self::KeptBack,
         Self::Restarted,
         Self::Restored,
+        Self::KeyMissed,
         Self::Hinted,
         Self::HintedAttempt,
         Self::AdmissionDelayed,
@@ -233,7 +236,7 @@ impl Coverage {
     pub const fn is_exceptional(self) -> bool {
         matches!(
             self,
-            Self::LostRefused | Self::KeptBack | Self::Restarted | Self::Restored
+            Self::LostRefused | Self::KeptBack | Self::Restarted | Self::Restored | Self::KeyMissed
         )
     }
 }

@@ -1,8 +1,8 @@
-//! Lets clients notice the restarts of servers, and restore their keys there.
+//! Lets clients probe servers, notice restarts and missing keys, and restore their keys.
 
 use std::time::Duration;
 
-use redlock_core::{NodeId, Reply, RunChange};
+use redlock_core::{LeaseState, NodeId, Reply, RestartGuard, RunChange};
 
 use crate::clock::{MS, format_ms};
 use crate::report::summary::Coverage;
@@ -70,6 +70,8 @@ impl World {
                 connection.on_refused(local);
             } else if connection.probe(now, local, target) != RunChange::None {
                 self.report_restart(client, server)?;
+            } else if target.uptime(now) >= RestartGuard::DURATION {
+                self.report_missing_keys(client, server)?;
             }
         }
         self.oracle.probed(&self.participants, client)?;
@@ -102,6 +104,34 @@ impl World {
         } else {
             reply.result = Ok(Reply::Nil);
         }
+    }
+
+    /// Tells the holders of a client that a server lacks their key, which may still be on its way.
+    fn report_missing_keys(&mut self, client: usize, server: usize) -> Step {
+        let node = NodeId::new(server as u8);
+
+        for handle in 0..self.participants.handles.len() {
+            let holder = &self.participants.handles[handle];
+            let is_held = holder.machine.state() == LeaseState::Held;
+            let is_watched = holder.client == client && is_held && holder.machine.may_hold_at(node);
+            if !is_watched {
+                continue;
+            }
+
+            // A read at a replica can miss a key that is there. Before a restart, that would cost the lease.
+            let is_misread = self.healing && self.choices.chance(300);
+            if !is_misread && self.participants.expires_at(server, handle).is_some() {
+                continue;
+            }
+
+            self.summary.count(Coverage::KeyMissed);
+            let machine_time =
+                self.before_request(handle, |_| format!("misses its key at server {server}"));
+            let machine = &mut self.participants.handles[handle].machine;
+            machine.handle_missing_key(machine_time, node);
+            self.drain(handle)?;
+        }
+        Ok(())
     }
 
     fn report_restart(&mut self, client: usize, server: usize) -> Step {

@@ -92,6 +92,21 @@ impl State {
         );
     }
 
+    /// Returns whether a snapshot has brought back a key that outlasts the first one of this lease.
+    /// It cannot be told from the key of a later holder, so no restore replaces it.
+    fn is_outlasted(&self, token: Token) -> bool {
+        let lease = &self.history.leases[&token];
+        let first_expiry = lease.granted_at + millis(lease.config.ttl().as_duration());
+
+        // The client counts from before its request, and until the reply to its restore.
+        let delays = 2 * millis(lease.config.operation_timeout());
+        let outlasts = |node: usize, resource: &str| {
+            let lock = self.lock_in(&self.servers[node].memory, resource);
+            lock.is_some_and(|(value, end)| value != token && end + delays >= first_expiry)
+        };
+        self.count_nodes(|node| lease.resources.iter().any(|it| outlasts(node, it))) > 0
+    }
+
     fn check_loss(&mut self, call: &Call, token: Token, valid_until: Millis, reason: LossReason) {
         self.count(Situation::Lost.name());
         let is_disturbed = self.disturbed_nodes(call.client, call.begun) > 0;
@@ -114,8 +129,9 @@ impl State {
                 let is_in_use = self.history.leases[&token]
                     .ended_at
                     .is_none_or(|at| at == self.now);
-                let must_be_restored =
-                    is_in_use && self.scenario.fault_group == Some(FaultGroup::Restarts);
+                let must_be_restored = is_in_use
+                    && self.scenario.fault_group == Some(FaultGroup::Restarts)
+                    && !self.is_outlasted(token);
                 self.now >= valid_until || (is_forgotten && !must_be_restored)
             }
             _ => false,

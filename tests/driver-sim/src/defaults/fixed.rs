@@ -225,7 +225,10 @@ fn replica_confirms_on_a_connection_from_before_the_promotion() {
 
 /// Lets a lock be acquired while the replica is cut off, and lets a rival ask after the failover.
 async fn acquire_in_failover(world: &World, first: &Lock<Simulated>) {
+    // The first call may cause a dial. No replica confirms a release, so the test passes it on.
     first.acquire().await.unwrap().release().await.unwrap();
+    pause(20).await;
+    world.state().synchronize(0);
 
     world.state().begin_fault(NodeFault::Failover, 0, 200);
     let (lease, ()) = join(first.try_acquire(), pause(201)).await;
