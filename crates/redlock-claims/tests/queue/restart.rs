@@ -1,10 +1,10 @@
 //! Queues on a server that has just started, or has lost its data.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use redis::cmd;
 use redlock_claims::Claims;
-use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers, own_servers};
+use redlock_tests::harness::{HANG_LIMIT, Server, Stopwatch, may_own_servers, own_servers};
 use redlock_tokio::{Config, Manager};
 use tokio::time::timeout;
 
@@ -64,12 +64,12 @@ async fn claim_that_a_crash_forgets_ends_and_its_item_waits_for_the_guard() {
     cmd("SAVE").exec(&mut server.connection()).unwrap();
     let forgotten = claim(&first).await;
 
+    let watch = Stopwatch::start();
     server.restart();
-    let restarted_at = Instant::now();
     let second = worker().claim_within(HANG_LIMIT).await.unwrap().unwrap();
 
     assert_eq!(second.id(), "a");
-    assert!(restarted_at.elapsed() >= Duration::from_secs(2));
+    assert!(watch.elapsed() >= Duration::from_secs(2));
     timeout(HANG_LIMIT, forgotten.lost()).await.unwrap();
 }
 

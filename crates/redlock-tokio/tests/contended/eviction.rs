@@ -1,10 +1,10 @@
 //! With the default settings, a server that is evicting keys grants no lease, and a healthy cache
 //! is not refused.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use redis::cmd;
-use redlock_tests::harness::{HANG_LIMIT, Server, Warnings, may_own_servers};
+use redlock_tests::harness::{HANG_LIMIT, Server, Stopwatch, Warnings, may_own_servers};
 use redlock_tokio::{Config, Error, LossReason, Manager};
 use tokio::time::{sleep, timeout};
 
@@ -196,15 +196,15 @@ async fn new_client_waits_after_an_eviction_and_the_next_one_does_not() {
         .try_acquire()
         .await
         .unwrap();
-    evict(&server);
 
-    let begun = Instant::now();
+    let watch = Stopwatch::start();
+    evict(&server);
     let _first = manager(&server, false)
         .lock("payout")
         .try_acquire()
         .await
         .unwrap();
-    assert!(begun.elapsed() >= Duration::from_secs(2));
+    assert!(watch.elapsed() >= Duration::from_secs(2));
     assert_eq!(
         timeout(HANG_LIMIT, held.lost()).await,
         Ok(LossReason::Refused)

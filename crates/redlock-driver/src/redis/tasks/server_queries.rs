@@ -104,7 +104,7 @@ async fn ask<R: Connect>(
 
         match query.on_result(shared.runtime.now(), result)? {
             NextQuery::Send(took) => {
-                shared.input(|machine, now| machine.on_further_query(now, took))
+                shared.input(|machine, now| machine.on_further_query(now, took));
             }
             NextQuery::Reconnect(cause) => return Ok(Err(cause)),
             NextQuery::Done(greeting) => return Ok(Ok(greeting)),

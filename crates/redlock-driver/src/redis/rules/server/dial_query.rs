@@ -37,6 +37,10 @@ pub(crate) enum EvictionQuery {
 }
 
 /// What follows the result of a query.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "it is returned once for each query, and not stored"
+)]
 pub(crate) enum NextQuery {
     /// Send the next commands. The first round trip has taken this time.
     Send(Duration),
@@ -117,7 +121,7 @@ impl DialQuery {
             (Step::TestPeer(_), _, None) => out.push([&b"PING"[..]], 0),
             (Step::TestCluster, Some(mark), Some(key)) => mark.pack_read_with_key(key, &mut out),
             (Step::LeaveMark | Step::LeaveEvictionMark(_), Some(mark), _) => {
-                mark.pack_leave(&mut out)
+                mark.pack_leave(&mut out);
             }
             (_, Some(mark), _) => mark.pack_read(&mut out),
             (_, None, _) => {}

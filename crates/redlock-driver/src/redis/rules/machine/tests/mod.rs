@@ -146,7 +146,7 @@ impl Node {
             match output {
                 Output::Dial => self.dial(),
                 Output::QueryGuard(generation, query) => {
-                    self.guard_query = Some((generation, query))
+                    self.guard_query = Some((generation, query));
                 }
                 Output::Notice(notice) => self.notices.push(notice),
                 _ => {}
