@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::FutureExt as _;
-use redlock_core::LeaseMachine;
+use redlock_core::{Instant, LeaseMachine};
 
 use super::inner::LeaseInner;
 use crate::node::Node;
@@ -26,25 +26,23 @@ impl WorkPause {
     pub(crate) fn poll_work<'a, R: Runtime, T>(
         &mut self,
         cx: &mut Context<'_>,
+        now: Instant,
         leases: impl Iterator<Item = &'a Arc<LeaseInner<R>>> + Clone,
         work: Pin<&mut impl Future<Output = T>>,
     ) -> Poll<T> {
         ready!(self.poll_end(cx));
-        let Some(runtime) = leases.clone().next().map(|lease| lease.runtime()) else {
-            return work.poll(cx);
-        };
+        if let Poll::Ready(done) = work.poll(cx) {
+            return Poll::Ready(done);
+        }
 
-        let begun = runtime.now();
-        let Poll::Ready(done) = work.poll(cx) else {
-            let step = runtime.now().saturating_since(begun);
-            if step >= SLOW_STEP {
-                self.0 = begin_pause(leases.cloned().collect(), step);
-                // The next poll waits for the end of the pause.
-                cx.waker().wake_by_ref();
-            }
-            return Poll::Pending;
-        };
-        Poll::Ready(done)
+        let ended_at = leases.clone().next().map_or(now, |it| it.runtime().now());
+        let step = ended_at.saturating_since(now);
+        if step >= SLOW_STEP {
+            self.0 = begin_pause(leases.cloned().collect(), step);
+            // The next poll waits for the end of the pause.
+            cx.waker().wake_by_ref();
+        }
+        Poll::Pending
     }
 
     #[inline]

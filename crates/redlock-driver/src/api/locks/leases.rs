@@ -109,7 +109,12 @@ impl<R: Runtime> Leases<R> {
     ) -> Result<T, PartError> {
         let mut pause = WorkPause::default();
         let leases = self.parts.iter().map(Lease::inner);
-        let work = poll_fn(move |cx| pause.poll_work(cx, leases.clone(), work.as_mut()));
+        let work = poll_fn(move |cx| match self.parts.first() {
+            Some(first) => {
+                pause.poll_work(cx, first.runtime().now(), leases.clone(), work.as_mut())
+            }
+            None => work.as_mut().poll(cx),
+        });
 
         let call = pin!(async {
             // The loss is polled first: work that ends together with a lease was not done in time.
