@@ -9,6 +9,9 @@
 //! | was *seen* evicting: its count has grown between two readings within the ttl | fails for the ttl, and at least 30 s |
 //! | has evicted keys at an unknown time | waits until the count has stood still for 2 s |
 //!
+//! At a full server, the buffers of a client's own connection evict keys. So if the first reading
+//! finds it full, growth up to the second is refused for the ttl alone.
+//!
 //! A holder notices its loss within those 2 s. The refusals protect what no process watches: a
 //! ticket, an item, or the key of a frozen holder.
 
@@ -30,6 +33,8 @@ pub(crate) struct EvictionWatch {
     count: u64,
     /// When the count of this run was last read.
     read_at: Option<Instant>,
+    /// Whether that was the first reading, and the server was full.
+    has_just_found_full: bool,
     /// When the server has last replied to a question about its evictions, with a count or without.
     replied_at: Option<Instant>,
     growth: Option<Growth>,
@@ -43,6 +48,8 @@ struct Growth {
     read_at: Instant,
     /// The time since the reading before.
     within: Duration,
+    /// For how long grants fail at least, if it was seen.
+    min_refusal: Duration,
 }
 
 /// Readings.
@@ -53,6 +60,7 @@ impl EvictionWatch {
             run_id: None,
             count: 0,
             read_at: None,
+            has_just_found_full: false,
             replied_at: None,
             growth: None,
             wait_until: None,
@@ -81,6 +89,7 @@ impl EvictionWatch {
         if has_grown {
             self.on_growth(now);
         }
+        self.has_just_found_full = self.read_at.is_none() && reply.is_full();
         self.count = count;
         self.read_at = Some(now);
         Some(has_grown)
@@ -113,9 +122,17 @@ impl EvictionWatch {
         {
             within = within.min(last.within);
         }
+
+        let is_by_own_connection = self.has_just_found_full && self.growth.is_none();
+        let min_refusal = if is_by_own_connection {
+            Duration::ZERO
+        } else {
+            MIN_REFUSAL
+        };
         self.growth = Some(Growth {
             read_at: now,
             within,
+            min_refusal,
         });
     }
 
@@ -159,7 +176,7 @@ impl EvictionWatch {
         let ttl = request.ttl.map_or(MIN_REFUSAL, |ttl| ttl.as_duration());
 
         let is_seen = growth.within <= ttl.max(RestartGuard::DURATION);
-        is_seen && now.saturating_since(growth.read_at) < ttl.max(MIN_REFUSAL)
+        is_seen && now.saturating_since(growth.read_at) < ttl.max(growth.min_refusal)
     }
 
     /// Returns whether the last reply is recent enough to refuse requests without writing them.

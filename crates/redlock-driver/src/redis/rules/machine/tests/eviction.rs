@@ -122,6 +122,25 @@ fn seen_eviction_is_refused_for_30_s_although_the_ttl_is_shorter() {
 }
 
 #[test]
+fn eviction_by_the_first_connection_to_a_full_cache_is_refused_only_for_the_ttl() {
+    for (counts, expected) in [(&[6][..], WAITS), (&[6, 7], FAILS), (&[5, 6], FAILS)] {
+        let mut node = Node::new(&format!("{CACHE} used_memory:950 evicted_keys:5"));
+        assert_eq!(refusal(&mut node), FAILS);
+        for count in counts {
+            node.pass(200);
+            node.server.set(&format!("evicted_keys:{count}"));
+            assert_eq!(refusal(&mut node), FAILS);
+        }
+
+        node.server.set("used_memory:100");
+        node.pass(800);
+        assert_eq!(refusal(&mut node), FAILS, "{counts:?}");
+        node.pass(200);
+        assert_eq!(refusal(&mut node), expected, "{counts:?}");
+    }
+}
+
+#[test]
 fn count_of_another_run_is_not_compared() {
     let mut node = Node::new(CACHE);
     assert_eq!(refusal(&mut node), None);
