@@ -244,7 +244,8 @@ mod tests {
 
     #[test]
     fn delayed_release_stores_the_replacement() {
-        let (release, replacement) = (delayed_release(7, 0, 1_500), "ff".repeat(Token::LEN));
+        let release = delayed_release(7, 0, 1_500);
+        let replacement = "ff".repeat(Token::LEN);
         let script = [
             "EVAL",
             script::DELAYED_RELEASE,

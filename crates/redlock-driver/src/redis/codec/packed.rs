@@ -162,7 +162,8 @@ mod tests {
             ],
             &[b"ECHO", &[b'*'; 10]],
         ];
-        let (mut batch, mut pipeline) = (PackedPipeline::default(), redis::Pipeline::new());
+        let mut batch = PackedPipeline::default();
+        let mut pipeline = redis::Pipeline::new();
         for words in commands {
             batch.push([words[0]], words.len() - 1);
             words[1..].iter().for_each(|word| batch.word(word));
