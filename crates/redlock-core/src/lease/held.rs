@@ -48,6 +48,8 @@ impl LeaseMachine {
             late_renewals: LateRenewals::default(),
             queued: None,
             prepares_hand_over: false,
+            extension_delay: Duration::ZERO,
+            has_waited_for_replicas: false,
             recovery: None,
         };
         // `max_hold` may end the lease before its validity does.
@@ -128,7 +130,7 @@ impl LeaseMachine {
         let Phase::Held(held) = &self.phase else {
             return None;
         };
-        if config.renewal() != Renewal::Off {
+        if config.renewal() != Renewal::Off || held.has_waited_for_replicas {
             return Some(held.ttl);
         }
 
@@ -373,6 +375,10 @@ impl LeaseMachine {
         }
 
         self.schedule_renewal(self.round.started, granted);
+
+        if self.round.operation == Operation::Extend {
+            self.note_extension_delay();
+        }
         self.begin_queued_extension();
     }
 
@@ -414,9 +420,16 @@ impl LeaseMachine {
             return self.begin_queued_extension();
         }
 
+        let next_renewal = self.renewal_after_deferred_one();
         let Phase::Held(held) = &mut self.phase else {
             return;
         };
+
+        if next_renewal.is_some() {
+            held.renew_at = next_renewal;
+            self.keep_as_late_renewal();
+            return self.begin_queued_extension();
+        }
 
         held.failures = held.failures.saturating_add(1);
         let failures = NonZeroU32::new(held.failures).unwrap_or(NonZeroU32::MIN);
@@ -442,7 +455,7 @@ impl LeaseMachine {
 
     /// Returns the pause after a failed renewal. It grows while earlier renewals are unanswered too,
     /// because each further one adds to the backlog of a slow node.
-    fn renewal_pause(&self) -> Duration {
+    pub(super) fn renewal_pause(&self) -> Duration {
         let config = self.spec.config();
         let Phase::Held(held) = &self.phase else {
             return MIN_PAUSE;

@@ -216,6 +216,10 @@ impl LeaseMachine {
             machine.round.is_reading = reply.is_ok();
             machine.dispatch_reply(id, reply);
             machine.round.is_reading = false;
+
+            if machine.round.has_deferred() {
+                machine.review_deferrals();
+            }
         });
     }
 

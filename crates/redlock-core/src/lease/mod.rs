@@ -4,6 +4,7 @@
 mod machine;
 
 mod acquire;
+mod deferral;
 mod fencing;
 mod held;
 mod lag;

@@ -41,6 +41,9 @@ pub(crate) enum InputKind {
     Abandon,
     Timeout,
     Reply(CommandId, ReplyKind),
+    Defer(CommandId),
+    /// The caller's limit on the wait for a replica.
+    ConfirmBy(Instant),
     Hint(NodeId),
     Restart(NodeId),
     MissingKey(NodeId),
@@ -175,6 +178,8 @@ fn input_kind(input: &str) -> Result<InputKind, String> {
         "abandon" => InputKind::Abandon,
         "timeout" => InputKind::Timeout,
         "state" => InputKind::State,
+        "defer" => InputKind::Defer(CommandId::new(number(rest.trim_start_matches('#'))?)),
+        "confirm_by" => InputKind::ConfirmBy(instant(rest)?),
         "hint" => InputKind::Hint(NodeId::new(number(rest)?)),
         "restart" => InputKind::Restart(NodeId::new(number(rest)?)),
         "missing_key" => InputKind::MissingKey(NodeId::new(number(rest)?)),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use redlock_core::{
-    Command, CommandId, Error, Event, Instant, Intent, LeaseMachine, Output, Override,
-    ReleaseOutcome, Reply, ServerError, Ticket, Token,
+    Cause, CauseKind, Command, CommandId, Error, Event, Instant, Intent, LeaseMachine, Output,
+    Override, ReleaseOutcome, Reply, ServerError, Ticket, Token,
 };
 
 use super::notation;
@@ -58,6 +58,15 @@ impl Renderer {
             }
             InputKind::Reply(id, kind) => {
                 machine.handle_reply(now, *id, self.reply(*id, kind)?);
+                Ok(())
+            }
+            InputKind::Defer(id) => {
+                let cause = Cause::described(CauseKind::NotReplicated, "replica r:1 is late");
+                machine.handle_deferral(now, *id, cause);
+                Ok(())
+            }
+            InputKind::ConfirmBy(limit) => {
+                machine.limit_wait_for_replicas(*limit);
                 Ok(())
             }
             InputKind::Hint(node) => {

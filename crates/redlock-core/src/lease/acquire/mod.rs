@@ -66,6 +66,7 @@ impl LeaseMachine {
             final_attempt: false,
             skip_until: Instant::EPOCH,
             spare_time: self.spec.operation_timeout(),
+            confirm_by: None,
         });
         Ok(())
     }
@@ -252,7 +253,9 @@ impl LeaseMachine {
 
                 let was_overdue = acquiring.overdue_since.is_some();
                 self.hold(valid_until, acquiring.attempts);
-                if was_overdue {
+                if self.has_waited_for_replicas() {
+                    self.renew_after_wait();
+                } else if was_overdue {
                     self.plan_renewal_after_late_win();
                 }
             }

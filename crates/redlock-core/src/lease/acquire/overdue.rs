@@ -53,7 +53,8 @@ impl LeaseMachine {
             return;
         };
         let is_overdue = acquiring.overdue_since.is_some() || self.now >= self.round.deadline;
-        if is_overdue && self.keeps_attempts_open {
+        // An attempt that waits for replicas has a deadline of its own.
+        if is_overdue && self.keeps_attempts_open && !self.round.awaits_replicas(&self.nodes) {
             acquiring.overdue_since.get_or_insert(self.now);
             self.move_deadline();
         }

@@ -32,6 +32,8 @@ pub(crate) struct Extension {
     pub(crate) precedes_repair: bool,
     /// It was sent before the restart of this node was known, so its yes may be from before that.
     pub(crate) precedes_restart: bool,
+    /// Its reply is deferred. So the node has executed it, before all that are sent from here on.
+    pub(crate) is_executed: bool,
 }
 
 impl Extensions {
@@ -46,7 +48,8 @@ impl Extensions {
         self.pending.clear();
     }
 
-    /// Removes an old extension at `node` if it has [`MAX_PENDING`] of them. Returns its ttl.
+    /// Removes an old extension at `node` if it has [`MAX_PENDING`] of them. Returns its ttl, if the
+    /// node may still execute it.
     pub(crate) fn make_room(&mut self, node: NodeId) -> Option<Ttl> {
         if self.pending.len() < MAX_PENDING || self.at(node).count() < MAX_PENDING {
             return None;
@@ -62,7 +65,8 @@ impl Extensions {
         };
 
         let position = self.find(removed.id)?;
-        Some(self.pending.remove(position).ttl)
+        let removed = self.pending.remove(position);
+        (!removed.is_executed).then_some(removed.ttl)
     }
 
     /// Adds an extension that was sent. `uncertain` is the shortest ttl that the node may set at
@@ -71,6 +75,7 @@ impl Extensions {
         // The node may execute its pending extensions in any order, so only the shortest is sure.
         let guaranteed_ttl = self
             .at(node)
+            .filter(|extension| !extension.is_executed)
             .map(|extension| extension.ttl)
             .chain(uncertain)
             .fold(ttl, Ttl::min);
@@ -83,6 +88,7 @@ impl Extensions {
             answered_out_of_order: false,
             precedes_repair: false,
             precedes_restart: false,
+            is_executed: false,
         });
     }
 
@@ -90,6 +96,13 @@ impl Extensions {
     pub(crate) fn on_repair_sent(&mut self, node: NodeId) {
         for extension in self.pending.iter_mut().filter(|it| it.node == node) {
             extension.precedes_repair = true;
+        }
+    }
+
+    /// Notes that the extension with this id has been executed, although it has no reply yet.
+    pub(crate) fn on_executed(&mut self, id: CommandId) {
+        for extension in self.pending.iter_mut().filter(|it| it.id == id) {
+            extension.is_executed = true;
         }
     }
 

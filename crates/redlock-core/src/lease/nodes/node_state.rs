@@ -228,6 +228,7 @@ impl NodeState {
             // Only the confirmation of replicas is missing. The primary has executed the extension,
             // and replicas keep its order, so it cannot shorten the ttl of a later one.
             Vote::Fault(fault) if fault.cause().kind() == CauseKind::NotReplicated => {}
+            Vote::Fault(_) if extension.is_executed => {}
             // The node may still execute it after a later extension, and so replace that one's ttl.
             Vote::Fault(Fault::Unknown(_)) => self.add_uncertain(extension.ttl),
             Vote::Fault(Fault::NotExecuted(_)) => {}

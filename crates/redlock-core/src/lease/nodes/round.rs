@@ -1,12 +1,15 @@
 //! A round sends the same command to all nodes in parallel and is decided by a quorum of replies.
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::node_state::NodeState;
 use super::vote_state::VoteState;
+use crate::cause::Cause;
+use crate::command::Fault;
 use crate::config::Ttl;
 use crate::error::{NodeReport, Operation, Outcome, QuorumError};
-use crate::id::NodeId;
+use crate::id::{CommandId, NodeId};
 use crate::quorum;
 use crate::spec::LeaseSpec;
 use crate::time::Instant;
@@ -26,6 +29,15 @@ pub(crate) struct Round {
     pub(crate) live: bool,
     /// Set while the machine takes in a reply of a node.
     pub(crate) is_reading: bool,
+    /// At most one for each command of the round.
+    deferrals: Vec<Deferral>,
+}
+
+/// A command that its node has executed, and whose reply has had to wait for a replica.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Deferral {
+    id: CommandId,
+    cause: Cause,
 }
 
 /// The decision of a round, by the replies so far.
@@ -67,23 +79,53 @@ impl Round {
             deadline: Instant::EPOCH,
             live: false,
             is_reading: false,
+            deferrals: Vec::new(),
         }
     }
 
     /// Starts a round. The caller sends the commands and sets the vote of each node to pending.
-    pub(crate) const fn begin(
-        &mut self,
-        operation: Operation,
-        started: Instant,
-        deadline: Instant,
-    ) {
+    pub(crate) fn begin(&mut self, operation: Operation, started: Instant, deadline: Instant) {
         *self = Self {
             operation,
             started,
             deadline,
             live: true,
             is_reading: false,
+            deferrals: Vec::new(),
         };
+    }
+
+    /// Notes that the reply to this command is a yes that waits for a replica.
+    pub(crate) fn defer(&mut self, id: CommandId, cause: Cause) {
+        if !self.is_deferred(id) {
+            self.deferrals.push(Deferral { id, cause });
+        }
+    }
+
+    /// Returns whether any reply has been deferred, even if it has come since.
+    #[inline]
+    pub(crate) const fn has_deferred(&self) -> bool {
+        !self.deferrals.is_empty()
+    }
+
+    #[inline]
+    pub(crate) fn is_deferred(&self, id: CommandId) -> bool {
+        self.deferral_cause(id).is_some()
+    }
+
+    #[inline]
+    fn deferral_cause(&self, id: CommandId) -> Option<&Cause> {
+        let deferral = self.deferrals.iter().find(|it| it.id == id)?;
+        Some(&deferral.cause)
+    }
+
+    /// Returns whether replies are deferred with which a quorum would have said yes.
+    pub(crate) fn awaits_replicas(&self, nodes: &[NodeState]) -> bool {
+        let is_deferred =
+            |node: &&NodeState| matches!(node.vote, VoteState::Pending(id) if self.is_deferred(id));
+        let deferred = nodes.iter().filter(is_deferred).count();
+
+        deferred > 0 && Tally::of(nodes).yes + deferred >= quorum(nodes.len())
     }
 
     /// Returns whether missing replies are still waited for.
@@ -130,7 +172,10 @@ impl Round {
         let waited: Duration = self.deadline.saturating_since(self.started);
         let outcome = |vote: &VoteState| match vote {
             VoteState::Pending(_) if now < self.deadline => Outcome::NotAwaited,
-            VoteState::Pending(_) => Outcome::Silent { waited },
+            VoteState::Pending(id) => match self.deferral_cause(*id) {
+                Some(cause) => Outcome::Fault(Fault::Unknown(cause.clone())),
+                None => Outcome::Silent { waited },
+            },
             VoteState::Yes(_) | VoteState::Fenced(_) => Outcome::Yes,
             VoteState::No => Outcome::No,
             VoteState::Fault(fault) => Outcome::Fault((**fault).clone()),

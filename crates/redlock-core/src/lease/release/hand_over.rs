@@ -3,13 +3,17 @@
 //! The receiver replaces the token of the giver by its own. If both used one token, a late renewal
 //! of the giver could shorten the lease of the receiver.
 
+use alloc::boxed::Box;
 use core::time::Duration;
 
 use super::cleanup::{AcquireState, CleanupEntry, DeleteState};
+use super::early_end::EarlyEnd;
+use crate::cause::CauseKind;
+use crate::command::DelayedRelease;
 use crate::config::ConfigError;
 use crate::error::{Error, ExtendError, LockLost, NotHeld, Operation};
 use crate::id::NodeId;
-use crate::lease::nodes::{NO_COMMAND, VoteState};
+use crate::lease::nodes::{NO_COMMAND, NodeState, VoteState};
 use crate::lease::overrides::TakeOver;
 use crate::lease::phase::Phase;
 use crate::lease::{LeaseMachine, Patience};
@@ -79,6 +83,36 @@ impl LeaseMachine {
             .as_ref()
             .and_then(|overrides| overrides.take_over.as_ref());
         take_over.is_some_and(|take_over| take_over.ids.contains(&self.outbox.next_id()))
+    }
+
+    /// Lets the clean-up of a take-over put the ticket back in place of our token, if a node has
+    /// executed it and no replica has confirmed that. The ticket then works for another call.
+    pub(super) fn return_unconfirmed_ticket(&mut self) {
+        let take_over = self.overrides.as_ref().and_then(|it| it.take_over.as_ref());
+        let Some(ticket) = take_over.map(|it| it.ticket) else {
+            return;
+        };
+
+        let is_unconfirmed = |node: &NodeState| match &node.vote {
+            VoteState::Fault(fault) => fault.cause().kind() == CauseKind::NotReplicated,
+            _ => false,
+        };
+        let lacks_confirmation = self.round.has_deferred() || self.nodes.iter().any(is_unconfirmed);
+        if !self.is_taking_over() || !lacks_confirmation {
+            return;
+        }
+
+        // The take-over has replaced the expiry of the ticket by the ttl of this lease.
+        let until = self
+            .now
+            .saturating_add(self.spec.config().ttl().as_duration());
+        self.early_end = Some(Box::new(EarlyEnd {
+            attempt: self.attempt,
+            first_id: self.outbox.next_id(),
+            release: DelayedRelease::new(ticket, until),
+            valid_until: self.now,
+            holders: Box::default(),
+        }));
     }
 
     /// Makes the acquires that follow ordinary ones.

@@ -28,6 +28,8 @@ impl LeaseMachine {
     /// replies are votes in the current round.
     pub(super) fn start_cleanup(&mut self, count_replies: bool) {
         self.record_early_end();
+        self.return_unconfirmed_ticket();
+
         // `broadcast` makes a delete. After an early end, `delay` turns it into a delayed release.
         let broadcast = delay(self.broadcast(), self.early_end.as_deref(), self.now);
         // By then a key that was set before the deadline has expired, on any clock within the
@@ -37,6 +39,14 @@ impl LeaseMachine {
 
         // The log waits for the replies, and deletes again where an acquire may have come late.
         for (node, number) in self.nodes.iter_mut().zip(0_u8..) {
+            // A deferred acquire has been executed, so the delete comes behind it. The wait for its
+            // reply would keep the machine for as long as the replica is late.
+            if node.pending_write() == PendingWrite::Acquire
+                && self.round.is_deferred(node.pending_id())
+            {
+                node.on_acquire_reply(&Vote::Yes(None));
+            }
+
             let delete = first.after(number);
             let entry = CleanupEntry {
                 forget_at,
