@@ -3,6 +3,7 @@
 use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::lock::Mutex;
 use redlock_core::{Fault, LeaseSpec, server_at};
@@ -170,7 +171,7 @@ impl<R: Runtime> Claims<R> {
     /// the script, or if no async runtime runs here. It has `Closed` if the manager or the queue is
     /// closed, also during the call.
     pub async fn try_claim(&self) -> Result<Option<Claim<R>>, Error> {
-        self.claim_once(&self.lock_for_call()).await
+        self.claim_once(&self.lock_for_call(), None).await
     }
 
     /// Makes the lock through which one call claims. A queue's lock logs each cause of a failure
@@ -181,11 +182,15 @@ impl<R: Runtime> Claims<R> {
         self.manager.lock(Arc::clone(&self.name)).fencing(fence)
     }
 
-    /// Claims the next item through the lock of a call.
-    pub(crate) async fn claim_once(&self, lock: &Lock<R>) -> Result<Option<Claim<R>>, Error> {
+    /// Claims the next item through the lock of a call. `limit` ends a wait for replicas.
+    pub(crate) async fn claim_once(
+        &self,
+        lock: &Lock<R>,
+        limit: Option<Duration>,
+    ) -> Result<Option<Claim<R>>, Error> {
         let lease = loop {
             let unfinished = self.queue.unfinished();
-            match lock.try_acquire().await {
+            match lock.try_acquire_within(limit).await {
                 Ok(lease) => break lease,
                 // To the lock, a claim that finds no item is a key that is taken.
                 Err(LeaseError::NotAcquired(failure)) if failure.is_taken() => {}

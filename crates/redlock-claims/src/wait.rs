@@ -128,7 +128,8 @@ impl<R: Runtime> Claims<R> {
             within(&self.queue.scripts, resume_at, self.manager.closing()).await;
         }
 
-        self.claim_once(lock).await
+        let time_left = end.saturating_since(self.queue.scripts.runtime().now());
+        self.claim_once(lock, Some(time_left)).await
     }
 
     /// Wakes a waiting process for each item that can be claimed.

@@ -21,6 +21,8 @@ pub(crate) struct SlotMap {
     /// Primaries and replicas, with the host name and the IP address that each announces besides
     /// its endpoint.
     members: BTreeMap<Arc<str>, Vec<String>>,
+    /// The replicas of each primary, without those that the cluster has flagged as failed.
+    replicas: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// The ids of the members, or their addresses if a server reports none.
     ids: BTreeSet<Arc<str>>,
     /// The address of each primary that has an id.
@@ -70,6 +72,11 @@ impl SlotMap {
             && let Some(address) = member_address(primary, from)
         {
             *self.counts.entry(Arc::clone(&address)).or_default() += owners.len();
+            let replicas = members.iter().skip(1);
+            let replicas = replicas.filter_map(|replica| member_address(replica, from));
+            self.replicas
+                .insert(Arc::clone(&address), replicas.collect());
+
             if let Some(id) = id(primary) {
                 self.primary_ids.insert(id, Arc::clone(&address));
             }
@@ -118,6 +125,21 @@ impl SlotMap {
 
     pub(crate) fn is_primary(&self, address: &str) -> bool {
         self.counts.contains_key(address)
+    }
+
+    /// Returns the addresses of the replicas of a primary.
+    pub(super) fn replicas_of(&self, primary: &str) -> impl Iterator<Item = &Arc<str>> {
+        self.replicas.get(primary).into_iter().flatten()
+    }
+
+    /// Whether the server that `other` has at this address is a primary in this map. Members may
+    /// name it differently, so its id decides if it has one.
+    pub(super) fn has_primary_of(&self, other: &Self, address: &str) -> bool {
+        let mut ids = other.primary_ids.iter();
+        match ids.find(|(_, primary)| ***primary == *address) {
+            Some((id, _)) => self.primary_ids.contains_key(id),
+            None => self.is_primary(address),
+        }
     }
 
     /// Whether the server that an earlier map had at this address is a primary under another one.
@@ -186,24 +208,6 @@ impl SlotMap {
         }
         self.counts.retain(|_, count| *count > 0);
     }
-}
-
-/// Returns whether a reply to `CLUSTER SLOTS` has a replica for the slot of this key, or `None` if
-/// it lacks that slot. A replica is missing there once a majority of the primaries has flagged it.
-pub(crate) fn has_replica_for(reply: &Value, key: &str) -> Option<bool> {
-    let slot = i64::from(hash_slot(key.as_bytes()));
-
-    reply
-        .as_sequence()?
-        .iter()
-        .find_map(|range| match range.as_sequence()? {
-            [Value::Int(first), Value::Int(last), _primary, replicas @ ..]
-                if (*first..=*last).contains(&slot) =>
-            {
-                Some(!replicas.is_empty())
-            }
-            _ => None,
-        })
 }
 
 /// Returns the address in the first two elements of a member that the server at `from` has listed.

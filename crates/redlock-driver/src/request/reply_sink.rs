@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{CommandId, Fault, Instant, Reply};
+use redlock_core::{Cause, CommandId, Fault, Instant, Reply};
 
 /// Receives what becomes of the commands that were given to a node.
 ///
@@ -19,6 +19,11 @@ pub(crate) trait ReplySink: Send + Sync {
     /// share by the result.
     fn on_reply(self: Arc<Self>, now: Instant, id: CommandId, reply: Result<Reply, Fault>)
     -> usize;
+
+    /// Notes that the server has executed a command, and that the reply waits for the replica that
+    /// `cause` names. It may come after the command's deadline, but not much later than
+    /// [`MAX_WAIT_FOR_REPLICAS`](super::MAX_WAIT_FOR_REPLICAS).
+    fn on_deferred(self: Arc<Self>, _now: Instant, _id: CommandId, _cause: Cause) {}
 }
 
 /// Identifies a request at its node. Later requests have larger numbers.

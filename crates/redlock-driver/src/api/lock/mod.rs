@@ -351,6 +351,26 @@ impl<R: Runtime> Lock<R> {
         self.end_call(self.cooperative(call).await)
     }
 
+    /// Does what [`try_acquire`](Self::try_acquire) does, but waits for replicas for `limit` at most.
+    /// For `redlock-claims`, and not part of the API.
+    #[doc(hidden)]
+    pub async fn try_acquire_within(&self, limit: Option<Duration>) -> Result<Lease<R>, Error> {
+        let acquire = |mode| async move {
+            let spec = self.spec.clone()?;
+            let logged = self.logged.as_ref();
+            self.acquirer.acquire(spec, mode, limit, None, logged).await
+        };
+
+        let locks = slice::from_ref(self);
+        let call = pin!(across_restart_guard(
+            locks,
+            AcquireMode::Once,
+            |error| error,
+            acquire
+        ));
+        self.end_call(self.cooperative(call).await)
+    }
+
     /// Sets the time after which a lease expires if it is not renewed. After a crash of the holder,
     /// the resource stays locked for up to this time.
     pub fn ttl(self, ttl: Duration) -> Self {
@@ -568,9 +588,11 @@ impl<R: Runtime> Lock<R> {
         mode: AcquireMode,
         logged: Option<&'a LoggedCauses>,
     ) -> impl Future<Output = Result<Lease<R>, Error>> {
-        let acquire = move |mode| async move {
+        let acquire = move |mode: AcquireMode| async move {
             let spec = self.spec.clone()?;
-            self.acquirer.acquire(spec, mode, None, logged).await
+            self.acquirer
+                .acquire(spec, mode, mode.limit(), None, logged)
+                .await
         };
         across_restart_guard(slice::from_ref(self), mode, |error| error, acquire)
     }

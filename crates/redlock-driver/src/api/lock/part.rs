@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use std::time::Duration;
+
 use redlock_core::{ConfigBuilder, Error, Instant};
 
 use super::Lock;
@@ -13,15 +15,16 @@ use crate::wait::{AcquireMode, Precedence};
 
 impl<R: Runtime> Lock<R> {
     /// Acquires a lease that the caller does not get yet, so that `hold_at_least` does not apply to
-    /// it. `begun` is when its call began, and `logged` has the causes that the call has logged.
+    /// it. `limit` is that of its call, which began at `begun`. `logged` has the causes that the call has logged.
     pub(crate) async fn acquire_part(
         &self,
         mode: AcquireMode,
+        limit: Option<Duration>,
         begun: Instant,
         logged: &LoggedCauses,
     ) -> Result<Lease<R>, Error> {
         self.acquirer
-            .acquire(self.spec.clone()?, mode, Some(begun), Some(logged))
+            .acquire(self.spec.clone()?, mode, limit, Some(begun), Some(logged))
             .await
     }
 

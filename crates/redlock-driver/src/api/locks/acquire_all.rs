@@ -28,17 +28,19 @@ use crate::runtime::{Runtime, random_seed, timeout};
 use crate::wait::{AcquireMode, Precedence};
 
 /// Acquires the leases of all locks, of which there must be at least one. An acquire that starts
-/// when no time is left to wait uses the mode `without_time`.
+/// when no time is left to wait uses the mode `without_time`. `is_limit` says that the caller has
+/// set `max_wait`, so that it also ends a wait for replicas.
 ///
 /// The state of this future is nothing but leases and futures of acquires. So dropping it releases
 /// everything.
 pub(super) async fn acquire_all<R: Runtime>(
     locks: &[Lock<R>],
     max_wait: Duration,
+    is_limit: bool,
     without_time: AcquireMode,
     logged: &LoggedCauses,
 ) -> Result<Leases<R>, PartError> {
-    let mut call = AcquireAll::new(locks, max_wait, without_time, logged)?;
+    let mut call = AcquireAll::new(locks, max_wait, is_limit, without_time, logged)?;
     let mut acquires = FuturesUnordered::new();
     let mut limit = pin!(timeout::sleep_in_task(call.clock, call.limit()));
     // Set if a part was acquired after the deadline. The acquires of the others must not take
@@ -114,6 +116,8 @@ struct AcquireAll<'a, R: Runtime> {
     clock: &'a R,
     begun: Instant,
     deadline: Instant,
+    /// The limit that the caller has set.
+    time_limit: Option<Duration>,
     without_time: AcquireMode,
     logged: &'a LoggedCauses,
     settlement: Settlement,
@@ -137,6 +141,7 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
     fn new(
         locks: &'a [Lock<R>],
         max_wait: Duration,
+        is_limit: bool,
         without_time: AcquireMode,
         logged: &'a LoggedCauses,
     ) -> Result<Self, PartError> {
@@ -162,6 +167,7 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
             clock,
             begun,
             deadline,
+            time_limit: is_limit.then_some(max_wait),
             without_time,
             logged,
             leases: locks.iter().map(|_| None).collect(),
@@ -219,8 +225,8 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
         let elapsed = now.saturating_since(self.begun);
         let begun = lock.runtime().now().saturating_sub(elapsed);
 
-        let logged = self.logged;
-        async move { (rank, lock.acquire_part(mode, begun, logged).await) }
+        let acquire = lock.acquire_part(mode, self.time_limit, begun, self.logged);
+        async move { (rank, acquire.await) }
     }
 
     /// Passes the result of one acquire to the settlement, and returns the next step.

@@ -110,7 +110,7 @@ impl<R: Runtime> Choice<'_, R> {
                 }
             }
 
-            let failure = match lock.acquire_part(mode, self.begun, self.logged).await {
+            let failure = match self.acquire_part(lock, mode).await {
                 Ok(lease) => return Ok(FirstPass::Acquired(lease)),
                 Err(Error::NotAcquired(failure)) => failure,
                 Err(error) => return Err(error),
@@ -157,7 +157,7 @@ impl<R: Runtime> Choice<'_, R> {
         };
         let mut acquires = FuturesUnordered::new();
         for lock in self.shuffled() {
-            acquires.push(lock.acquire_part(mode, self.begun, self.logged));
+            acquires.push(self.acquire_part(lock, mode));
         }
 
         let first_lease = async {
@@ -284,10 +284,7 @@ impl<R: Runtime> Choice<'_, R> {
     /// failed.
     async fn try_resource(&self, attempt: PoolAttempt<'_>) -> Result<Option<Found<R>>, Error> {
         let lock = &self.locks[attempt.index()];
-        match lock
-            .acquire_part(AcquireMode::Once, self.begun, self.logged)
-            .await
-        {
+        match self.acquire_part(lock, AcquireMode::Once).await {
             Ok(lease) => {
                 let follows_wait = attempt.follows_wait();
                 attempt.on_acquired(lease.lost().or_released());
@@ -303,6 +300,14 @@ impl<R: Runtime> Choice<'_, R> {
             }
             Err(error) => Err(error),
         }
+    }
+
+    fn acquire_part<'a>(
+        &'a self,
+        lock: &'a Lock<R>,
+        mode: AcquireMode,
+    ) -> impl Future<Output = Result<Lease<R>, Error>> {
+        lock.acquire_part(mode, self.mode.limit(), self.begun, self.logged)
     }
 
     /// Returns the lease that ends a search after `failed` attempts, and notes what the next caller
@@ -358,6 +363,10 @@ impl<R: Runtime> Choice<'_, R> {
         let AcquireMode::Within(max_wait) = self.mode else {
             return pending().await;
         };
+        if self.locks[0].acquirer().outwaits_replicas() {
+            return pending().await;
+        }
+
         let limit = self
             .begun
             .saturating_add(max_wait)

@@ -98,7 +98,8 @@ impl<R: Runtime> Locks<R> {
         };
 
         let logged = LoggedCauses::default();
-        let acquire = || self.acquire_in(max_wait, mode, &logged);
+        let is_limit = false;
+        let acquire = || self.acquire_in(max_wait, is_limit, mode, &logged);
         across_failover(&self.parts, |failed: &PartError| &failed.error, acquire)
             .await
             .inspect_err(|failed| self.count_error(failed))
@@ -128,7 +129,8 @@ impl<R: Runtime> Locks<R> {
     /// As for [`acquire`](Self::acquire).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Leases<R>, PartError> {
         let logged = LoggedCauses::default();
-        self.acquire_in(patience, AcquireMode::Once, &logged)
+        let is_limit = !patience.is_zero();
+        self.acquire_in(patience, is_limit, AcquireMode::Once, &logged)
             .await
             .inspect_err(|failed| self.count_error(failed))
     }
@@ -155,6 +157,7 @@ impl<R: Runtime> Locks<R> {
     async fn acquire_in(
         &self,
         max_wait: Duration,
+        is_limit: bool,
         without_time: AcquireMode,
         logged: &LoggedCauses,
     ) -> Result<Leases<R>, PartError> {
@@ -168,7 +171,7 @@ impl<R: Runtime> Locks<R> {
                     AcquireMode::Within(time_left) => time_left,
                     AcquireMode::Once | AcquireMode::Attempts => Duration::ZERO,
                 };
-                acquire_all::acquire_all(&self.parts, time_left, without_time, logged)
+                acquire_all::acquire_all(&self.parts, time_left, is_limit, without_time, logged)
             };
             let mode = AcquireMode::Within(max_wait);
             let acquired = across_restart_guard(

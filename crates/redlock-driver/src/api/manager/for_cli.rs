@@ -26,6 +26,11 @@ impl<R: Runtime> Manager<R> {
         Ok(())
     }
 
+    /// Lets the limit of `acquire_within` end only the wait for a holder, and not that for a replica.
+    pub fn outwait_replicas(&self) {
+        self.acquirer().outwait_replicas();
+    }
+
     /// Reads the clock of the events.
     #[must_use]
     pub fn now(&self) -> Instant {

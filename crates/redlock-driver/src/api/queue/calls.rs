@@ -26,7 +26,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant};
 use super::batch_rules::{CallBatch, CallReply, IdAndPayload, QueueCall, max_calls_per_batch};
 use super::in_flight_rules::{LinkEstimate, Window};
 use super::script::ScriptCall;
-use super::send::{EndedBatch, send_batch};
+use super::send::{DeferredBatch, EndedBatch, SentBatch, send_batch};
 use crate::node::Node;
 use crate::runtime::{Runtime, fork, lock};
 
@@ -128,6 +128,7 @@ impl QueueCalls {
     /// Sends the calls of a backlog and delivers their replies, until none is left.
     async fn send_all(&self, backlog: &Arc<Backlog>, runtime: &impl Runtime, node: &Node) {
         let mut in_flight = FuturesUnordered::new();
+        let mut unconfirmed = FuturesUnordered::new();
         let mut sent = SentBatches::new(&lock(&self.0));
         // The last poll has ended by letting the callers run.
         let mut has_yielded = false;
@@ -158,8 +159,19 @@ impl QueueCalls {
             };
             drop(waiting);
 
-            while let Poll::Ready(Some(ended)) = in_flight.poll_next_unpin(cx) {
-                sent.on_ended(ended, backlog, runtime.now());
+            let mut has_deferred = false;
+            while let Poll::Ready(Some(batch)) = in_flight.poll_next_unpin(cx) {
+                match batch {
+                    SentBatch::Ended(ended) => sent.on_ended(ended, backlog, runtime.now()),
+                    SentBatch::Deferred(deferred) => {
+                        has_deferred = true;
+                        sent.on_deferred(&deferred, runtime.now());
+                        unconfirmed.push(deferred.confirm(runtime, node));
+                    }
+                }
+            }
+            while let Poll::Ready(Some(ended)) = unconfirmed.poll_next_unpin(cx) {
+                sent.ended.push_back(ended);
             }
 
             // Only about half a batch of callers is woken, and then this task yields. So what they
@@ -170,7 +182,7 @@ impl QueueCalls {
             // the room that replies have freed, or if replies are left to deliver.
             let has_more_to_do = sent.has_several_callers || is_full || !sent.ended.is_empty();
             has_yielded = woken_callers > 0 && has_more_to_do;
-            if has_yielded {
+            if has_yielded || (has_deferred && is_full) {
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
@@ -261,6 +273,15 @@ impl SentBatches {
 
         self.window.free(ended.batch.flight);
         self.ended.push_back(ended);
+    }
+
+    /// Adapts the window to a batch that the server has executed, and frees its room. Otherwise a
+    /// replica that lags would limit the calls to one window in that time.
+    fn on_deferred(&mut self, deferred: &DeferredBatch<'_>, now: Instant) {
+        let took = now.saturating_since(deferred.sent_at);
+        self.window.on_reply(deferred.batch.flight, took);
+        self.window.free(deferred.batch.flight);
+        self.last_reply_at = Some(now);
     }
 
     /// Delivers the replies of whole batches until `enough` callers are woken, and returns how many

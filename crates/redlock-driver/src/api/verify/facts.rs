@@ -318,7 +318,7 @@ fn version(info: InfoFields<'_>) -> String {
 /// full copy it is `online`, but gets writes only from its next report on. That shows here only if
 /// it has not reported before.
 fn replicas_behind(replication: &Replication) -> Vec<String> {
-    let has_written = replication.offset > 0 && replication.offset != Replication::NO_OFFSET;
+    let has_written = replication.offset.is_some_and(|offset| offset > 0);
     let mut behind: Vec<_> = replication
         .syncing
         .iter()
@@ -327,7 +327,8 @@ fn replicas_behind(replication: &Replication) -> Vec<String> {
 
     for replica in &replication.online {
         let has_no_offset = replica.offset == 0 && has_written;
-        if has_no_offset || replica.silence > Duration::from_secs(2) {
+        let silence = replica.silence.unwrap_or_default();
+        if has_no_offset || silence > Duration::from_secs(2) {
             behind.push(replica.address.to_string());
         }
     }

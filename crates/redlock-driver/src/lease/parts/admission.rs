@@ -37,6 +37,7 @@ struct AwaitedReplies {
     commands: Range<u64>,
     replies: usize,
     faults: usize,
+    deferred: Vec<CommandId>,
     may_stay_open: bool,
 }
 
@@ -124,6 +125,19 @@ impl Admission {
             && let Some(end) = awaited.count(id, is_reply)
         {
             self.leave(now, end);
+        }
+    }
+
+    /// Counts a command whose reply waits for a replica as answered. Its reply then counts for nothing.
+    pub(crate) fn on_deferred(&mut self, now: Instant, id: CommandId) {
+        let is_reply = true;
+        self.on_result(now, id, is_reply);
+
+        if let Some(timed_out) = &mut self.timed_out {
+            timed_out.awaited.deferred.push(id);
+        }
+        if let AdmissionState::Inside(_, _, awaited) = &mut self.state {
+            awaited.deferred.push(id);
         }
     }
 
@@ -220,7 +234,7 @@ impl AwaitedReplies {
     /// Counts a result. Returns how the attempt ends, if this decides it.
     #[inline]
     fn count(&mut self, id: CommandId, is_reply: bool) -> Option<SlotEnd> {
-        if !self.commands.contains(&id.get()) {
+        if !self.commands.contains(&id.get()) || self.deferred.contains(&id) {
             return None;
         }
 

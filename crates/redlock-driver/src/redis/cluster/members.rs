@@ -281,7 +281,7 @@ impl Members {
     }
 
     /// Connects to a member, and returns the connection with that member's map.
-    async fn ask<R: Connect>(
+    pub(super) async fn ask<R: Connect>(
         &self,
         runtime: &R,
         member: &str,

@@ -9,6 +9,7 @@
 //! Whether a request leaves its primary is a rule of that primary's machine: see
 //! `redis/rules/shard.rs`.
 
+pub(super) mod contact;
 mod health;
 mod members;
 mod monitor_task;

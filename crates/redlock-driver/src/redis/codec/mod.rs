@@ -25,5 +25,7 @@ pub(super) use self::negotiation::{NOT_EXECUTED, Next, SyntaxNegotiation};
 pub use self::packed::PackedPipeline;
 pub(super) use self::rejection::is_transient;
 pub(crate) use self::reply::from_value as reply;
-pub(crate) use self::server_state::{Memory, OnlineReplica, Replication, ServerState, Support};
+pub(crate) use self::server_state::{
+    ListSource, Memory, OnlineReplica, Replication, ServerState, Support,
+};
 pub(super) use self::syntax::Capabilities;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Instant, Problem};
 
-use super::pipeline::{Delivery, EndedTry, Entry};
+use super::pipeline::{ContactQuery, Delivery, EndedTry, Entry};
 use crate::redis::codec::Mark;
 use crate::request::HealthEvent;
 
@@ -60,6 +60,10 @@ pub(crate) enum Output {
     AskSentinels(Instant),
     /// Writes wait for a late replica, so the sentinels must say soon whether they rule it out.
     ListReplicas,
+    /// Try to reach these members of the cluster, and pass the result to `on_cluster_contact`.
+    AskCluster(ContactQuery),
+    /// Writes have begun to wait for a replica. Pass the result of `take_deferrals` to their callers.
+    Deferred,
     Notice(Notice),
     /// The server refuses `WAIT` with this error.
     WaitRefused(Cause),

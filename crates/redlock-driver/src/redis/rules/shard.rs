@@ -12,7 +12,7 @@ use std::time::Duration;
 use redlock_core::{Cause, Instant, Reply, ServerError};
 
 use super::outbox::{Outbox, Output};
-use super::pipeline::{EndedTry, Entry};
+use super::pipeline::{ClusterContact, ContactQuery, EndedTry, Entry};
 use super::requests::acceptance::RequestIds;
 use super::requests::recent_releases::RecentRelease;
 use super::requests::redirects::{Reroute, reroute};
@@ -39,6 +39,10 @@ pub(crate) struct ShardState<S> {
     last_contact: Instant,
     /// When a probe has last got `MOVED`.
     probe_moved_at: Option<Instant>,
+    /// The result of the last query for the other members.
+    contact: Option<ClusterContact>,
+    /// From when the next one may begin. `None` while one is running.
+    next_contact_query: Option<Instant>,
 }
 
 /// The ticks in a row between which no reply has come, although one was expected.
@@ -107,6 +111,8 @@ impl<S> ShardState<S> {
             doubts_map: false,
             last_contact: Instant::EPOCH,
             probe_moved_at: None,
+            contact: None,
+            next_contact_query: Some(Instant::EPOCH),
         }
     }
 
@@ -171,6 +177,7 @@ impl<S> ShardState<S> {
     pub(crate) fn stop(&mut self, cause: &Cause, out: &mut Outbox<S>) {
         self.give_up_all(cause, out);
         self.awaits_read = false;
+        self.next_contact_query = Some(Instant::EPOCH);
     }
 
     pub(crate) fn give_up_all(&mut self, cause: &Cause, out: &mut Outbox<S>) {
@@ -192,6 +199,31 @@ impl<S> ShardState<S> {
 
     pub(crate) fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry<S>> {
         self.rerouted.iter_mut().map(|rerouted| &mut rerouted.entry)
+    }
+}
+
+/// Partitions.
+impl<S> ShardState<S> {
+    pub(crate) const fn contact(&self) -> Option<ClusterContact> {
+        self.contact
+    }
+
+    /// Lets the task try to reach other members, unless it has just done that.
+    pub(crate) fn ask_for_contact(
+        &mut self,
+        now: Instant,
+        query: ContactQuery,
+        out: &mut Outbox<S>,
+    ) {
+        let due = self.next_contact_query.take_if(|at| now >= *at);
+        if due.is_some() {
+            out.push(Output::AskCluster(query));
+        }
+    }
+
+    pub(crate) const fn on_contact(&mut self, now: Instant, contact: Option<ClusterContact>) {
+        self.contact = contact;
+        self.next_contact_query = Some(now.saturating_add(CONTACT_PAUSE));
     }
 }
 
@@ -286,6 +318,9 @@ const MAX_SILENCE: Duration = Duration::from_millis(200);
 /// How often the task must also have read nothing before a replaced primary is gone: once for each
 /// tick in [`MAX_SILENCE`].
 const MAX_SILENT_READS: u8 = 4;
+
+/// The pause between two queries for the other members, each of which opens connections.
+const CONTACT_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long a server with recent releases may be idle until it is probed. A cluster takes far
 /// longer to replace it.

@@ -396,6 +396,8 @@ impl World {
                 | Output::ListReplicas
                 | Output::Notice(_)
                 | Output::ReplicaOnline(_)
+                | Output::AskCluster(_)
+                | Output::Deferred
                 | Output::NotReplaced(_) => {}
             }
         }

@@ -1,12 +1,16 @@
-//! Asks the server of a node about itself: in a dial, and then until the server grants leases.
+//! Asks about the server of a node: in a dial, then until the server grants leases, and in a
+//! cluster while a replica is silent.
 
 use std::sync::Arc;
 
 use redlock_core::Cause;
 
 use super::shared::Shared;
+use crate::redis::cluster::contact::find_contact;
 use crate::redis::codec::{Greeting, Mark, PackedPipeline, Support};
 use crate::redis::connect::call;
+use crate::redis::endpoint::Endpoint;
+use crate::redis::rules::pipeline::{ClusterContact, ContactQuery};
 use crate::redis::rules::{DialQuery, GuardQuery, NextQuery};
 use crate::redis::socket::{Connect, Connection};
 use crate::runtime::timeout;
@@ -77,13 +81,34 @@ pub(super) async fn run<R: Connect>(
     }
 }
 
+/// Tries to reach the other members of the node's cluster, and passes the result on.
+pub(super) async fn ask_cluster<R: Connect>(shared: Arc<Shared<R>>, query: ContactQuery) {
+    let runtime = &shared.runtime;
+    let asked_at = runtime.now();
+    let asks_replicas = query == ContactQuery::PrimariesAndReplicas;
+
+    let found = match &shared.endpoint {
+        Endpoint::Cluster(members, Some(primary)) => {
+            find_contact(runtime, members, primary, asks_replicas).await
+        }
+        _ => None,
+    };
+
+    let contact = found.map(|found| ClusterContact {
+        asked_at,
+        replicas: found.replicas,
+    });
+    shared.input(|machine, now| machine.on_cluster_contact(now, contact));
+}
+
 /// Repeats the queries of the dial, at a server that did not serve commands or tell its age.
 async fn ask_again<R: Connect>(
     shared: &Shared<R>,
     generation: u64,
     connection: &impl Connection,
 ) -> Result<(), Cause> {
-    let Some(mut query) = shared.lock().machine.dial_query(shared.runtime.now()) else {
+    let now = shared.runtime.now();
+    let Some(mut query) = shared.lock().machine.repeated_dial_query(now) else {
         return Ok(());
     };
 

@@ -46,6 +46,14 @@ pub(crate) enum AcquireMode {
 }
 
 impl AcquireMode {
+    /// Returns the limit that the caller has set on the time of its call.
+    pub(crate) const fn limit(self) -> Option<Duration> {
+        match self {
+            Self::Within(limit) => Some(limit),
+            Self::Once | Self::Attempts => None,
+        }
+    }
+
     /// How long to wait for a permit. After that, the caller asks the nodes without one. The caller
     /// ahead may have lost the lease, or be about to release it, so only the nodes can refuse.
     pub(crate) fn max_permit_wait(self, config: &Config) -> Duration {

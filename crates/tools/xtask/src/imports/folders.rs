@@ -57,7 +57,7 @@ const LAYERS: [(&str, &str, &str); 20] = [
     ),
     (
         "discovery",
-        "redis/endpoint.rs redis/sentinel/ redis/cluster/members.rs",
+        "redis/endpoint.rs redis/sentinel/ redis/cluster/members.rs redis/cluster/contact.rs",
         "verdicts slots connect socket codec runtime",
     ),
     ("verdicts", "redis/sentinel/rules/", "codec request"),

@@ -110,6 +110,9 @@ impl<S> ConnectionSet<S> {
         }
 
         self.replica_history = connection.replica_history().clone();
+        if matches!(reason, LeaveReason::Broken(_)) {
+            self.replica_history.on_connection_broken();
+        }
 
         let is_silent = connection.liveness() == Liveness::Untested;
         self.capabilities = match reason {
@@ -286,10 +289,10 @@ impl<S> ConnectionSet<S> {
         all.flat_map(Pipeline::unconfirmed_entries)
     }
 
-    /// Returns when the next of these fails.
-    pub(crate) fn next_unconfirmed_timeout(&self) -> Option<Instant> {
+    /// Returns when these need a review.
+    pub(crate) fn next_unconfirmed_timeout(&self, now: Instant) -> Option<Instant> {
         let all = self.current.iter().chain(&self.retired);
-        all.filter_map(Pipeline::next_unconfirmed_timeout).min()
+        all.filter_map(|it| it.next_unconfirmed_timeout(now)).min()
     }
 
     /// Returns the requests on the connections that may still reply.

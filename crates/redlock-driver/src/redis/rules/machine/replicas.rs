@@ -1,16 +1,16 @@
-//! The steps that let a write wait for the confirmation of one replica.
+//! The steps that let a write wait for the confirmation of replicas.
 
 use std::time::Duration;
 
-use redlock_core::Instant;
+use redlock_core::{Cause, CauseKind, Instant};
 
 use super::NodeMachine;
 use crate::redis::rules::kind::NodeKind;
-use crate::redis::rules::outbox::{Notice, Output};
+use crate::redis::rules::outbox::{LeaveReason, Notice, Output};
 use crate::redis::rules::pipeline::{
-    BatchId, BatchReplies, EndedTry, Findings, QueryReply, ReplicaEvent, Supervisor,
+    BatchId, BatchReplies, ClusterContact, Deferral, EndedTry, Findings, QueryReply, ReplicaEvent,
+    Supervisor,
 };
-use crate::redis::slot_rules::has_replica_for;
 use crate::request::LoggedOnce;
 
 impl<S> NodeMachine<S> {
@@ -27,15 +27,7 @@ impl<S> NodeMachine<S> {
         };
         let supervisor = match &self.kind {
             NodeKind::Sentinel(sentinel) => sentinel.supervisor(),
-            NodeKind::Shard(_) => {
-                let write = connection.unconfirmed_entries().next();
-                let has_replica = match (&reply.slots, write) {
-                    (Some(slots), Some(write)) => has_replica_for(slots, &write.request.key),
-                    _ => None,
-                };
-                let has_ruled_out = has_replica == Some(false);
-                Supervisor::Cluster { has_ruled_out }
-            }
+            NodeKind::Shard(shard) => Supervisor::Cluster(shard.contact()),
             NodeKind::Standalone | NodeKind::Unmanaged => Supervisor::Unknown,
         };
         connection.on_query_reply(now, (batch.number, took), reply, supervisor)
@@ -50,19 +42,21 @@ impl<S> NodeMachine<S> {
         };
         let settled = connection.review_unconfirmed(now, &findings);
 
-        let next_timeout = connection.next_unconfirmed_timeout();
+        let next_timeout = connection.next_unconfirmed_timeout(now);
         if let Some(at) = next_timeout {
             self.out.wake_at(at);
         }
 
         let has_waited = next_timeout.is_some() || !settled.is_empty();
-        if has_waited && connection.has_late_replicas() {
-            self.late_replicas_at = Some(now);
-
-            // Only a recent list of the sentinels can rule out a replica.
-            if matches!(self.kind, NodeKind::Sentinel(_)) {
+        match &mut self.kind {
+            // Only a recent list of the sentinels can rule out a silent replica.
+            NodeKind::Sentinel(_) if has_waited && connection.has_late_replicas() => {
                 self.out.push_unless_repeated(Output::ListReplicas);
             }
+            NodeKind::Shard(shard) if let Some(query) = findings.contact_query => {
+                shard.ask_for_contact(now, query, &mut self.out);
+            }
+            _ => {}
         }
 
         self.log_replicas(findings.event);
@@ -86,29 +80,54 @@ impl<S> NodeMachine<S> {
             None => Some(ended),
         };
 
-        if let Some(ended) = ended {
-            self.finish_or_defer(now, batch, ended);
+        match ended {
+            Some(ended) => self.finish_or_defer(now, batch, ended),
+            None => self.out.push_unless_repeated(Output::Deferred),
         }
     }
 
-    /// Fails the deferred writes whose time is nearly over.
+    /// Returns a deferral for each deferred write whose caller has had none.
+    pub(crate) fn take_deferrals(&mut self) -> Vec<Deferral<S>>
+    where
+        S: Clone,
+    {
+        let mut deferrals = Vec::new();
+        for connection in self.connections.iter_mut() {
+            connection.announce_unconfirmed(&mut deferrals);
+        }
+        deferrals
+    }
+
+    /// Takes the result of [`Output::AskCluster`], which has one only from a majority. The next
+    /// reply of the primary is judged by it.
+    pub(crate) fn on_cluster_contact(&mut self, now: Instant, contact: Option<ClusterContact>) {
+        if let NodeKind::Shard(shard) = &mut self.kind {
+            shard.on_contact(now, contact);
+        }
+    }
+
+    /// Passes on more of a backlog of deferred writes, and fails those whose primary is silent.
     pub(super) fn expire_unconfirmed(&mut self, now: Instant) {
         let connections = self.connections.iter_mut();
         let is_due = |at: Instant| now >= at;
-        let due: Vec<u64> = connections
-            .filter(|it| it.next_unconfirmed_timeout().is_some_and(is_due))
-            .map(|it| it.generation())
+        let due: Vec<(u64, bool)> = connections
+            .filter(|it| it.next_unconfirmed_timeout(now).is_some_and(is_due))
+            .map(|it| (it.generation(), it.is_silent_for_unconfirmed(now)))
             .collect();
 
-        for generation in due {
-            self.review_unconfirmed(now, generation, Findings::default());
-        }
-    }
+        for (generation, is_silent) in due {
+            let findings = if is_silent {
+                Findings::of_failure(Cause::new(CauseKind::Timeout))
+            } else {
+                Findings::default()
+            };
+            self.review_unconfirmed(now, generation, findings);
+            self.ask_for_evidence(now);
 
-    /// Returns whether a write has waited for late replicas within the last `span`.
-    pub(super) fn had_late_replicas(&self, now: Instant, span: Duration) -> bool {
-        self.late_replicas_at
-            .is_some_and(|at| now.saturating_since(at) <= span)
+            if is_silent && self.phase.is_up() && self.connections.is_current(generation) {
+                self.disconnect(now, LeaveReason::Stalled);
+            }
+        }
     }
 
     pub(super) fn log_replicas(&mut self, event: Option<ReplicaEvent>) {

@@ -82,11 +82,8 @@ impl<S> NodeMachine<S> {
     }
 
     /// Returns whether the sentinels have been busy with a failover, or may have been, at any time
-    /// within the last `span`. Replicas that are late count too, because one may have been promoted.
+    /// within the last `span`.
     pub(crate) fn had_failover(&self, now: Instant, span: Duration) -> bool {
-        if self.had_late_replicas(now, span) {
-            return true;
-        }
         let NodeKind::Sentinel(sentinel) = &self.kind else {
             return false;
         };
@@ -125,8 +122,15 @@ impl<S> NodeMachine<S> {
         if let Some(confirmation) = confirmation {
             sentinel.on_confirmation(now, batch, confirmation, &mut self.out);
         }
-        sentinel.ask_sentinels(now, now, &self.connections, &mut self.out);
-        self.deliver_deferred(now);
+        self.ask_for_evidence(now);
+    }
+
+    /// Delivers the deferred replies that count, and asks for evidence for the others.
+    pub(super) fn ask_for_evidence(&mut self, now: Instant) {
+        if let NodeKind::Sentinel(sentinel) = &mut self.kind {
+            sentinel.ask_sentinels(now, now, &self.connections, &mut self.out);
+            self.deliver_deferred(now);
+        }
     }
 
     /// Passes on the deferred replies that have their evidence, and plans confirmation queries for

@@ -12,12 +12,34 @@ use crate::redis::rules::outbox::{Notice, Output};
 use crate::redis::rules::pipeline::{BatchId, Findings, QueryReply, Topics};
 use crate::redis::rules::server::dial_query::DialQuery;
 use crate::redis::rules::server::long_guard;
+use crate::redis::rules::server::replica_count::CountScope;
 use crate::request::{LoggedOnce, Request};
 
 /// The queries of a dial.
 impl<S> NodeMachine<S> {
     /// Returns what a new connection asks its server before it is used, if anything.
     pub(crate) fn dial_query(&self, now: Instant) -> Option<DialQuery> {
+        let query = self.repeated_dial_query(now)?;
+        if !self.may_count_replicas() {
+            return Some(query);
+        }
+
+        let scope = if self.has_restart_watches() {
+            CountScope::UnlessRestarted
+        } else {
+            CountScope::Whole
+        };
+        Some(query.with_count(scope))
+    }
+
+    /// Returns whether `WAIT` must count the replicas that `INFO` does not list. Each user of
+    /// Sentinel may list them with `ROLE`.
+    fn may_count_replicas(&self) -> bool {
+        self.connections.follows_replicas() && self.kind.as_sentinel().is_none()
+    }
+
+    /// Returns those of the queries of a dial that can be repeated on a connection in use.
+    pub(crate) fn repeated_dial_query(&self, now: Instant) -> Option<DialQuery> {
         let has_guard = self.restarts.is_on();
         let is_first = matches!(
             self.server.state().info,
@@ -25,7 +47,8 @@ impl<S> NodeMachine<S> {
         );
 
         // Without a guard, later connections ask behind their first write, which saves a round trip.
-        let is_needed = has_guard || (is_first && self.needs_info());
+        let needs_count = self.may_count_replicas() && self.server.state().hides_replicas();
+        let is_needed = has_guard || needs_count || (is_first && self.needs_info());
         if !is_needed || !self.server.may_query_in_dial(now) {
             return None;
         }

@@ -344,8 +344,10 @@ impl<S> EndedTry<S> {
         self.entry.sink = sink;
     }
 
-    pub(super) const fn take_sink(&mut self) -> Option<S> {
-        self.entry.sink.take()
+    /// Gives a reply that has waited for replicas the time for the evidence of sentinels.
+    pub(super) fn renew_deadline(&mut self, now: Instant) {
+        let deadline = now.saturating_add(self.entry.reply_timeout);
+        self.entry.request.deadline = self.entry.request.deadline.max(deadline);
     }
 
     /// Drops the result, and returns the sink of the caller.

@@ -14,7 +14,6 @@ use super::query::{Query, Topics};
 pub(super) struct PeriodicQueries {
     due_at: Instant,
     memory_due_at: Instant,
-    slots_due_at: Instant,
 }
 
 impl PeriodicQueries {
@@ -42,14 +41,6 @@ impl PeriodicQueries {
         }
     }
 
-    /// Asks whether the cluster has ruled out the replicas, unless that was asked just now.
-    pub(super) fn ask_for_slots(&mut self, now: Instant, query: &mut Query) {
-        if now >= self.slots_due_at {
-            query.ask(Topics::SLOTS);
-            self.slots_due_at = now.saturating_add(SLOTS_INTERVAL);
-        }
-    }
-
     pub(super) const fn on_asked(&mut self, now: Instant) {
         self.due_at = now.saturating_add(INTERVAL);
     }
@@ -71,9 +62,6 @@ const SHORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// With the memory behind each batch, 64 callers on a cache get a tenth fewer leases.
 const MEMORY_INTERVAL: Duration = Duration::from_millis(2);
-
-/// `CLUSTER SLOTS` takes a large cluster much longer than the other questions.
-const SLOTS_INTERVAL: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {
@@ -116,12 +104,5 @@ mod tests {
             let ask = |now, query: &mut Query| queries.ask_for_evictions(now, query);
             assert_eq!(asked([0, 1, 2], topic, ask), times);
         }
-    }
-
-    #[test]
-    fn slots_are_read_twice_a_second_at_most() {
-        let mut queries = PeriodicQueries::default();
-        let ask = |now, query: &mut Query| queries.ask_for_slots(now, query);
-        assert_eq!(asked([0, 499, 500], Topics::SLOTS, ask), [0, 500]);
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use redlock_core::{Cause, ConnectStep, ErrorClass, Instant, Problem, Reply, RunReport};
 
+use super::replica_count::{CountScope, ReplicaCount};
 use crate::redis::codec::{Greeting, Mark, PackedPipeline, RunReply, ServerState, Support};
 
 /// The queries of one dial. Send its [`commands`](Self::commands), and pass on the result.
@@ -18,6 +19,8 @@ pub(crate) struct DialQuery {
     key: Option<Arc<str>>,
     is_shard: bool,
     evictions: EvictionQuery,
+    /// `None` if the replicas need no count, or have one.
+    count: Option<CountScope>,
     on_close: OnClose,
     step: Step,
     server: ServerState,
@@ -42,7 +45,7 @@ pub(crate) enum EvictionQuery {
     reason = "it is returned once for each query, and not stored"
 )]
 pub(crate) enum NextQuery {
-    /// Send the next commands. The first round trip has taken this time.
+    /// Send the next commands, which may take this time.
     Send(Duration),
     /// Send them on a new connection. If there is none, the dial fails with this cause.
     Reconnect(Cause),
@@ -62,6 +65,8 @@ enum Step {
     /// The run is known, and the mark of the evictions follows.
     ReadEvictionMark(RunReply),
     LeaveEvictionMark(RunReply),
+    /// All else is known, and `INFO` has not listed the replicas.
+    CountReplicas(Box<Greeting>, ReplicaCount),
 }
 
 /// What it means if the peer closes the connection without a reason.
@@ -88,6 +93,7 @@ impl DialQuery {
             key,
             is_shard,
             evictions: EvictionQuery::None,
+            count: None,
             on_close: if may_be_proxy {
                 OnClose::TestPeer
             } else {
@@ -105,6 +111,12 @@ impl DialQuery {
         self
     }
 
+    /// Lets `WAIT` count the replicas, if `INFO` does not list them. That needs a new connection.
+    pub(crate) const fn with_count(mut self, scope: CountScope) -> Self {
+        self.count = Some(scope);
+        self
+    }
+
     /// Returns the commands of the next query, which is sent `now`.
     pub(crate) fn commands(&mut self, now: Instant) -> PackedPipeline {
         let mut out = PackedPipeline::with_capacity(2);
@@ -114,6 +126,7 @@ impl DialQuery {
         }
 
         match (&self.step, &self.mark, &self.key) {
+            (Step::CountReplicas(_, count), ..) => count.pack(&mut out),
             // It has a key and an argument, like each script of a lease.
             (Step::TestPeer(_), _, Some(key)) => {
                 out.push([&b"EVAL"[..], b"return 0", b"1", key.as_bytes(), b"0"], 0);
@@ -140,6 +153,7 @@ impl DialQuery {
     ) -> Result<NextQuery, Cause> {
         let (step, replies) = match (mem::replace(&mut self.step, Step::Info), result) {
             (Step::TestPeer(first_cause), Err(_)) => return Err(first_cause),
+            (Step::CountReplicas(..), Err(cause)) => return Err(cause),
             (_, Err(cause)) => return self.on_failure(cause),
             (step, Ok(replies)) => (step, replies),
         };
@@ -156,10 +170,14 @@ impl DialQuery {
                 self.finish(RunReply::Unavailable(error.to_cause()))
             }
             (Step::TestCluster, _) => self.finish_with_run(false),
-            (Step::ReadEvictionMark(run), reply) => {
-                NextQuery::Done(self.greeting(run, reply.is_some_and(Mark::is_in)))
+            (Step::ReadEvictionMark(run), reply) => self.greet(run, reply.is_some_and(Mark::is_in)),
+            (Step::LeaveEvictionMark(run), _) => self.greet(run, true),
+            (Step::CountReplicas(mut greeting, count), _) => {
+                match count.on_replies(&replies, &mut greeting.server) {
+                    Some(next) => self.count_replicas(greeting, next),
+                    None => NextQuery::Done(*greeting),
+                }
             }
-            (Step::LeaveEvictionMark(run), _) => NextQuery::Done(self.greeting(run, true)),
         })
     }
 
@@ -261,17 +279,28 @@ impl DialQuery {
 
     fn finish(&mut self, run: RunReply) -> NextQuery {
         let has_eviction_mark = false;
-        NextQuery::Done(self.greeting(run, has_eviction_mark))
+        self.greet(run, has_eviction_mark)
     }
 
-    fn greeting(&mut self, run: RunReply, has_eviction_mark: bool) -> Greeting {
-        Greeting {
+    fn greet(&mut self, run: RunReply, has_eviction_mark: bool) -> NextQuery {
+        let greeting = Greeting {
             run,
             server: mem::take(&mut self.server),
             has_eviction_mark,
             asked_at: self.asked_at,
             took: self.took,
+        };
+
+        match ReplicaCount::for_dial(self.count.take(), &greeting) {
+            Some(count) => self.count_replicas(greeting.into(), count),
+            None => NextQuery::Done(greeting),
         }
+    }
+
+    fn count_replicas(&mut self, greeting: Box<Greeting>, count: ReplicaCount) -> NextQuery {
+        let took = self.took.saturating_add(count.longest_wait());
+        self.step = Step::CountReplicas(greeting, count);
+        NextQuery::Send(took)
     }
 }
 

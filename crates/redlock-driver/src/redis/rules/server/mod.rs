@@ -3,6 +3,7 @@
 //! | module | what it decides |
 //! | --- | --- |
 //! | [`dial_query`] | what a dial asks the server |
+//! | [`replica_count`] | how many replicas a server has that does not list them |
 //! | [`restart`] | what a server that has just started is sent, and which keys may be restored |
 //! | [`watches`] | which keys of held leases are read, and which leases hear of a loss |
 //! | [`long_guard`] | whether the server has run for long enough to vote |
@@ -11,6 +12,7 @@
 pub(super) mod dial_query;
 pub(super) mod eviction;
 pub(super) mod long_guard;
+pub(super) mod replica_count;
 pub(super) mod restart;
 pub(super) mod watches;
 

@@ -31,7 +31,18 @@ fn rig(
 }
 
 fn info(run_id: &str, uptime: u64) -> Value {
-    Value::BulkString(format!("run_id:{run_id}\r\nuptime_in_seconds:{uptime}\r\n").into_bytes())
+    let run = format!("run_id:{run_id}\r\nuptime_in_seconds:{uptime}\r\n");
+    Value::BulkString(format!("{run}role:master\r\nconnected_slaves:0\r\n").into_bytes())
+}
+
+/// Refuses the commands with which a dial counts the replicas of a server without `INFO`.
+async fn refuse_count(server: &FakeServer) {
+    settle().await;
+    assert_eq!(server.calls(0)[1..], ["HELLO -", "WAIT -"]);
+
+    for call in [1, 2] {
+        server.reply(0, call, redis::parse_redis_value(b"-NOPERM no\r\n"));
+    }
 }
 
 /// Waits for the result of a command, and fails if there is none.
@@ -85,7 +96,7 @@ async fn young_server_gets_no_acquire() {
     );
     after(100).await;
     let _old_enough = send(&node, &set(5, 1_000_000)).await;
-    assert_eq!(server.calls(0)[3..], ["SET 05"]);
+    assert_eq!(server.calls(0)[3..], ["SET 05", "INFO -"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -116,15 +127,16 @@ async fn server_without_an_uptime_does_not_vote() {
         0,
         redis::parse_redis_value(b"-NOPERM no permissions to run the 'info' command\r\n"),
     );
+    refuse_count(&server).await;
     kept_back(&ended(first).await, "+info");
     let _release = send(&node, &delete(2, 1_000_000)).await;
-    assert_eq!(server.calls(0), ["INFO -", "EVAL 02"]);
+    assert_eq!(server.calls(0)[3..], ["EVAL 02"]);
     after(1_000).await;
-    assert_eq!(server.calls(0)[2..], ["INFO -"], "asked again");
+    assert_eq!(server.calls(0)[4..], ["INFO -"], "asked again");
     // As Dragonfly replies.
     server.reply(
         0,
-        2,
+        4,
         Ok(Value::BulkString(
             b"redis_version:7.4.0\r\nuptime_in_seconds:1000\r\n".to_vec(),
         )),
@@ -135,14 +147,14 @@ async fn server_without_an_uptime_does_not_vote() {
         "INFO has no run_id",
     );
     after(1_000).await;
-    server.reply(0, 3, Ok(info("a", 1_000)));
+    server.reply(0, 5, Ok(info("a", 1_000)));
     settle().await;
     let _votes = send(&node, &set(4, 1_000_000)).await;
-    assert_eq!(server.calls(0)[4..], ["SET 04"]);
+    assert_eq!(server.calls(0)[6..], ["SET 04"]);
     after(10_000).await;
     assert_eq!(
         server.calls(0).len(),
-        5,
+        7,
         "a known uptime is not queried again"
     );
 }
@@ -170,8 +182,9 @@ async fn closed_node_asks_no_more() {
     let (server, node) = rig([]);
     let first = send(&node, &set(1, 1_000_000)).await;
     server.reply(0, 0, redis::parse_redis_value(b"-NOPERM no\r\n"));
+    refuse_count(&server).await;
     ended(first).await.unwrap_err();
     node.close();
     after(10_000).await;
-    assert_eq!((server.calls(0).len(), server.dropped()), (1, 1));
+    assert_eq!((server.calls(0).len(), server.dropped()), (3, 1));
 }

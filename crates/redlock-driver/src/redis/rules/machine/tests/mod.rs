@@ -190,7 +190,7 @@ impl Node {
         let mut commands = PackedPipeline::default();
         match query {
             GuardQuery::Run(_) => {
-                let query = self.machine.dial_query(now).unwrap();
+                let query = self.machine.repeated_dial_query(now).unwrap();
                 return self.greet(generation, query);
             }
             GuardQuery::ReadMark(_, mark) => mark.pack_read(&mut commands),

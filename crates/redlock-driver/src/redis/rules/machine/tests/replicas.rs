@@ -46,16 +46,103 @@ fn write_counts_once_a_late_replica_has_reached_its_offset() {
 }
 
 #[test]
-fn write_without_a_confirmation_fails_before_its_timeout_and_names_the_replica() {
+fn write_is_sent_once_and_waits_until_its_replica_is_ruled_out() {
     let mut node = with_late_replica();
     let write = node.send(set(1, 0));
-    node.pass(490);
 
-    let Some(Err(Fault::Unknown(cause))) = node.result(write) else {
-        panic!("{:?}", node.result(write));
-    };
+    let deferrals = node.machine.take_deferrals();
+    assert_eq!(Vec::from_iter(deferrals.iter().map(|it| it.sink)), [write]);
+    let cause = &deferrals[0].cause;
     assert_eq!(cause.problem(), Problem::LateReplica);
     assert!(cause.to_string().contains("replica a:1"), "{cause}");
+
+    node.pass(6_990);
+    assert_eq!(node.result(write), None);
+    assert!(node.machine.take_deferrals().is_empty());
+
+    node.pass(10);
+    assert_eq!(node.result(write), Some(&Ok(Reply::Ok)));
+    assert_eq!(node.server.take_count("SET"), 1);
+    assert_eq!(node.notices, [Notice::RuledOut(vec!["a:1".into()])]);
+}
+
+#[test]
+fn trial_of_a_health_check_waits_for_no_replica() {
+    let mut node = with_late_replica();
+    let mut trial = set(1, 0);
+    trial.is_trial = true;
+
+    assert_eq!(node.call(trial), Ok(Reply::Ok));
+    assert_eq!(node.server.take_count("WAIT"), 0);
+}
+
+#[test]
+fn waiting_write_fails_when_its_primary_is_silent() {
+    let mut node = with_late_replica();
+    let write = node.send(set(1, 0));
+
+    let unanswered = node.machine.poll_write(node.now()).unwrap();
+    node.machine.on_written(unanswered.id);
+    node.pass(1_990);
+    assert_eq!(node.result(write), None);
+
+    node.pass(10);
+    assert_matches!(node.result(write), Some(Err(Fault::Unknown(cause))) if cause.is_timeout());
+}
+
+#[test]
+fn cancelled_write_is_not_kept() {
+    let mut node = with_late_replica();
+    let mut write = set(1, 0);
+    write.deadline = at(node.millis + 500);
+    let id = node
+        .machine
+        .send(node.now(), write, 0, SendOptions::default());
+    node.run();
+    assert_eq!(node.machine.unanswered(), 1);
+
+    assert_eq!(node.machine.cancel(id), Some(0));
+    assert_eq!(node.machine.unanswered(), 0);
+}
+
+#[test]
+fn replica_confirms_if_info_is_forbidden_hides_it_or_has_no_offsets() {
+    let dialects: [fn(&mut Server); 4] = [
+        |it| it.refuse("INFO"),
+        |it| {
+            it.fields
+                .retain(|name, _| name != "connected_slaves" && name != "master_repl_offset")
+        },
+        |it| it.set("slave0:ip=0.0.0.0,port=0,state=online,offset=0,lag=0"),
+        |it| it.set("slave0:ip=a,port=1,state=online,lag=99"),
+    ];
+
+    for (index, dialect) in dialects.into_iter().enumerate() {
+        let mut node = Node::new("");
+        dialect(&mut node.server);
+        assert_eq!(node.call(set(1, 0)), Ok(Reply::Ok), "{index}");
+
+        node.server.replies.insert("WAIT", Value::Int(0));
+        let write = node.send(set(2, 0));
+        node.pass(3_000);
+        assert_eq!(node.result(write), None, "{index}");
+
+        node.server.replies.remove("WAIT");
+        node.pass(10);
+        assert_eq!(node.result(write), Some(&Ok(Reply::Ok)), "{index}");
+    }
+}
+
+#[test]
+fn server_without_info_and_without_a_replica_gets_no_wait_behind_writes() {
+    let mut node = Node::new("");
+    node.server.refuse("INFO");
+    node.server.replies.insert("WAIT", Value::Int(0));
+    assert_eq!(node.call(set(1, 0)), Ok(Reply::Ok));
+
+    node.server.commands.clear();
+    renew_without_dials(&mut node, 20);
+    assert_eq!(node.server.take_count("WAIT"), 0);
 }
 
 #[test]

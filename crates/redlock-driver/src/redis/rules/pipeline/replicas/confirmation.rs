@@ -30,9 +30,15 @@ impl ReplicaConfirmation {
         }
 
         // Offsets only grow, so the replicas that `WAIT` has counted are those with the highest.
+        // Without offsets, they are known only if it has counted all.
+        let count = match &reply.server.replication {
+            Some(list) if list.offset.is_none() && reply.confirming() < list.online.len() => 0,
+            Some(_) | None => reply.confirming(),
+        };
+
         let online = reply.server.replication.iter().flat_map(|it| &it.online);
         let mut addresses = online.map(|replica| Arc::clone(&replica.address));
-        let confirming = addresses.by_ref().take(reply.confirming()).collect();
+        let confirming = addresses.by_ref().take(count).collect();
         let behind = addresses.collect();
         Self {
             confirming,

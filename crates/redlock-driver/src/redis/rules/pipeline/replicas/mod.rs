@@ -5,11 +5,12 @@
 //!
 //! | module | who confirms |
 //! | --- | --- |
-//! | [`watch`], [`unconfirmed`] | by default, one replica that a failover would promote |
+//! | [`history`], [`watch`], [`unconfirmed`] | by default, one replica that a failover would promote, and all in a cluster |
 //! | [`required`] | as many replicas as the setting `replicas` says |
 //! | [`confirmation`] | all that could be promoted, in place of a sentinel that is missing |
 
 pub(super) mod confirmation;
+pub(super) mod history;
 pub(super) mod required;
 pub(super) mod unconfirmed;
 pub(crate) mod wait_timeout;
@@ -36,12 +37,18 @@ pub(super) fn is_awaited_write<S>(entry: &Entry<S>) -> bool {
     entry.sink.is_some() && is_replicated(&entry.request)
 }
 
-/// Returns whether this is the yes to such a request. A restore needs no replica, because it does
-/// not prolong its lease.
+/// Returns whether such a request waits for the default confirmation. A restore does not prolong
+/// its lease, and the trial of a health check gives no lease.
+#[inline]
+pub(super) fn waits_by_default<S>(entry: &Entry<S>) -> bool {
+    is_awaited_write(entry) && !entry.request.is_restore() && !entry.request.is_trial
+}
+
+/// Returns whether this is the yes to a request that waits for the default confirmation.
 pub(super) fn is_executed_write<S>(ended: &EndedTry<S>) -> bool {
     let entry = ended.entry();
     let is_yes = matches!(ended.reply(), Ok(reply) if !is_refusal(&entry.request, reply));
-    is_yes && is_awaited_write(entry) && !entry.request.is_restore()
+    is_yes && waits_by_default(entry)
 }
 
 /// Returns whether a reply is an error, or says no.

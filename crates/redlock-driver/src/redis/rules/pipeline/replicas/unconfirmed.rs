@@ -1,17 +1,26 @@
-//! Keeps the writes of a connection that the primary has executed, until a replica has them too.
+//! Keeps the writes of a connection that the primary has executed, until replicas have them too.
+//!
+//! A write does not fail because replicas are late. Its caller is told that it waits, and ends that
+//! wait by its own limit. So each write here has a caller, which bounds their number.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use redlock_core::{Cause, CauseKind, Fault, Instant, Problem};
+use redlock_core::{Cause, CommandId, Fault, Instant};
 
 use super::watch::{Findings, ReplicaWatch};
 use crate::redis::rules::pipeline::entry::{EndedTry, Entry};
-use crate::request::{RequestId, Role};
+use crate::request::{MAX_WAIT_FOR_REPLICAS, RequestId};
 
 /// The deferred writes of one connection, oldest first.
 pub(crate) struct UnconfirmedWrites<S> {
     writes: VecDeque<UnconfirmedWrite<S>>,
+    /// The offset that the successors have reached in the last list.
+    reached: u64,
+    /// Set if more writes need nothing more than one review passes on: when the next is due.
+    resume_at: Option<Instant>,
+    /// For how long the primary may owe a reply.
+    max_silence: Duration,
 }
 
 struct UnconfirmedWrite<S> {
@@ -19,7 +28,8 @@ struct UnconfirmedWrite<S> {
     written_at: Instant,
     /// The offset of the primary in the first list after the write.
     offset: Option<u64>,
-    fails_at: Instant,
+    /// Its caller has been told that it waits.
+    is_announced: bool,
     ended: EndedTry<S>,
 }
 
@@ -29,27 +39,54 @@ pub(crate) struct SettledWrite<S> {
     pub(crate) ended: EndedTry<S>,
 }
 
+/// Tells a caller that the server has executed its command, and that the reply waits for a replica.
+pub(crate) struct Deferral<S> {
+    pub(crate) sink: S,
+    pub(crate) id: CommandId,
+    pub(crate) cause: Cause,
+}
+
 impl<S> UnconfirmedWrites<S> {
     pub(crate) const fn new() -> Self {
         Self {
             writes: VecDeque::new(),
+            reached: 0,
+            resume_at: None,
+            max_silence: MIN_SILENCE,
         }
     }
 
-    pub(crate) fn push(
-        &mut self,
-        now: Instant,
-        batch: u64,
-        written_at: Instant,
-        ended: EndedTry<S>,
-    ) {
+    pub(crate) fn push(&mut self, batch: u64, written_at: Instant, ended: EndedTry<S>) {
+        if self.writes.is_empty() {
+            self.max_silence = MIN_SILENCE;
+        }
+        self.max_silence = self.max_silence.max(ended.entry().reply_timeout);
+
         self.writes.push_back(UnconfirmedWrite {
             batch,
             written_at,
             offset: None,
-            fails_at: fails_at(now, ended.entry()),
+            is_announced: false,
             ended,
         });
+    }
+
+    /// Adds a deferral for each write whose caller has had none.
+    pub(crate) fn announce(&mut self, cause: &Cause, deferrals: &mut Vec<Deferral<S>>)
+    where
+        S: Clone,
+    {
+        let newest_first = self.writes.iter_mut().rev();
+        for write in newest_first.take_while(|it| !it.is_announced) {
+            write.is_announced = true;
+
+            let entry = write.ended.entry();
+            deferrals.extend(entry.sink.clone().map(|sink| Deferral {
+                sink,
+                id: entry.request.id,
+                cause: cause.clone(),
+            }));
+        }
     }
 
     /// Takes out the writes that need no more confirmation, or cannot get it.
@@ -59,49 +96,56 @@ impl<S> UnconfirmedWrites<S> {
         watch: &mut ReplicaWatch,
         findings: &Findings,
     ) -> Vec<SettledWrite<S>> {
-        let mut settled = Vec::new();
-        let mut staying = VecDeque::new();
-
-        for mut write in self.writes.drain(..) {
-            let has_reached = match findings.offsets {
-                Some((primary, successor)) => successor >= *write.offset.get_or_insert(primary),
-                None => false,
-            };
-            let is_needed = watch.is_unconfirmed(write.batch) && write.ended.entry().sink.is_some();
-
-            if !is_needed {
-                settled.push(write.settle());
-            } else if has_reached {
-                watch.on_reached(now.saturating_since(write.written_at));
-                settled.push(write.settle());
-            } else if let Some(cause) = &findings.failure {
-                settled.push(write.fail(cause.clone()));
-            } else if now >= write.fails_at {
-                let cause = Cause::described(CauseKind::NotReplicated, watch.explain());
-                settled.push(write.fail(cause.with_problem(Problem::LateReplica)));
-            } else {
-                staying.push_back(write);
-            }
+        if let Some((written, reached)) = findings.offsets {
+            self.on_offsets(written, reached);
         }
 
-        self.writes = staying;
+        self.resume_at = None;
+        let mut settled = Vec::new();
+        while let Some(write) = self.writes.front() {
+            let waited = now.saturating_since(write.written_at);
+            let has_reached = write.offset.is_some_and(|offset| self.reached >= offset);
+
+            let failure = if has_reached || !watch.is_unconfirmed(write.batch) {
+                watch.on_settled(waited);
+                None
+            } else if findings.failure.is_some() {
+                findings.failure.clone()
+            } else if waited >= MAX_WAIT_FOR_REPLICAS {
+                Some(watch.explain())
+            } else {
+                watch.on_deferred(write.written_at);
+                break;
+            };
+            settled.extend(self.writes.pop_front().map(|it| it.end(now, failure)));
+
+            if settled.len() >= MAX_SETTLED && findings.failure.is_none() {
+                self.resume_at = Some(now.saturating_add(SETTLE_INTERVAL));
+                break;
+            }
+        }
         settled
     }
 
-    /// Takes the sink out of a request that its caller does not wait for any more.
+    fn on_offsets(&mut self, written: u64, reached: u64) {
+        self.reached = reached;
+
+        let newest_first = self.writes.iter_mut().rev();
+        for write in newest_first.take_while(|it| it.offset.is_none()) {
+            write.offset = Some(written);
+        }
+    }
+
+    /// Drops a write that its caller does not wait for any more, and returns its sink.
     pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
-        let mut writes = self
-            .writes
-            .iter_mut()
-            .filter(|it| it.ended.entry().id == id);
-        writes.find_map(|write| write.ended.take_sink())
+        let index = self.entries().position(|entry| entry.id == id)?;
+        self.writes.remove(index)?.ended.into_sink()
     }
 
     /// Ends all writes as if their replies had been lost.
     pub(crate) fn fail_all(self, cause: &Cause) -> impl Iterator<Item = EndedTry<S>> {
-        self.writes
-            .into_iter()
-            .map(|write| write.fail(cause.clone()).ended)
+        let fail = |it: UnconfirmedWrite<S>| it.ended.replace(Fault::Unknown(cause.clone()));
+        self.writes.into_iter().map(fail)
     }
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry<S>> {
@@ -123,45 +167,38 @@ impl<S> UnconfirmedWrites<S> {
         self.writes.front().is_some_and(|it| it.offset.is_some())
     }
 
-    /// Returns when the next write fails.
-    pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        self.writes.iter().map(|write| write.fails_at).min()
+    /// Returns when the writes fail, if the primary has owed a reply since this time.
+    pub(crate) fn end_of_silence(&self, silent_since: Instant) -> Option<Instant> {
+        (!self.is_empty()).then(|| silent_since.saturating_add(self.max_silence))
+    }
+
+    /// Returns when further writes are to be passed on.
+    pub(crate) const fn resume_at(&self) -> Option<Instant> {
+        self.resume_at
     }
 }
 
 impl<S> UnconfirmedWrite<S> {
-    fn settle(self) -> SettledWrite<S> {
-        SettledWrite {
-            batch: self.batch,
-            ended: self.ended,
-        }
-    }
+    fn end(mut self, now: Instant, failure: Option<Cause>) -> SettledWrite<S> {
+        self.ended.renew_deadline(now);
 
-    fn fail(self, cause: Cause) -> SettledWrite<S> {
+        let ended = match failure {
+            Some(cause) => self.ended.replace(Fault::Unknown(cause)),
+            None => self.ended,
+        };
         SettledWrite {
             batch: self.batch,
-            ended: self.ended.replace(Fault::Unknown(cause)),
+            ended,
         }
     }
 }
 
-/// Returns until when a reply that is read `now` may be deferred: as long as a late one would count.
-fn fails_at<S>(now: Instant, entry: &Entry<S>) -> Instant {
-    let request = &entry.request;
-    let counts_until = match (request.role, request.ttl) {
-        (Role::Extend, Some(ttl)) => request.deadline.saturating_add(ttl.as_duration()),
-        _ => entry.awaited_until(),
-    };
+/// For how long the primary may owe a reply, unless a write has a longer timeout. The default
+/// `acquire` outlasts a stall of about this time too.
+const MIN_SILENCE: Duration = Duration::from_secs(2);
 
-    // The fault comes a little earlier than the caller's own timeout, which names no replica.
-    let margin = (entry.reply_timeout / 10).min(MAX_MARGIN);
-    let fails_at = counts_until.saturating_sub(margin);
+/// How many writes one review passes on. No reply is read while their callers are woken, so the
+/// next commands of a whole backlog would time out.
+const MAX_SETTLED: usize = 256;
 
-    // The primary or this process is late, and the replicas have had no time yet.
-    if now >= fails_at {
-        return now.saturating_add(entry.reply_timeout);
-    }
-    fails_at
-}
-
-const MAX_MARGIN: Duration = Duration::from_millis(40);
+const SETTLE_INTERVAL: Duration = Duration::from_millis(5);

@@ -79,8 +79,9 @@ const MARGIN: Duration = Duration::from_millis(100);
 
 const MIN_FOR_SUCCESSOR: Duration = Duration::from_millis(10);
 
-/// The round trip to a replica on another continent.
-pub(super) const MAX_FOR_SUCCESSOR: Duration = Duration::from_millis(300);
+/// The round trip to a replica on another continent. The requests behind a longer `WAIT` would be
+/// close to their timeout.
+pub(super) const MAX_FOR_SUCCESSOR: Duration = Duration::from_millis(200);
 
 /// The timeout while the successors are late. With less, the queries of a fleet would load the server.
 pub(super) const FOR_LATE_SUCCESSOR: Duration = Duration::from_millis(50);

@@ -1,45 +1,37 @@
-//! Decides whether one replica must confirm the writes of a connection, and which it has confirmed.
-//! This is the default, without the setting `replicas`.
+//! Decides what a connection asks to get its writes confirmed, and which of them are. This is the
+//! default, without the setting `replicas`. [`ReplicaHistory`] says which replicas must confirm.
 //!
-//! - A *successor* is a replica that is online, and that a failover would promote first.
 //! - A *list* is the primary's reply to `INFO` or `ROLE`, with the offset of each replica.
-//! - The successors are *late* if none has confirmed within a `WAIT`. They are *ruled out* if
-//!   writes go on without them.
+//! - The successors are *late* if they have not confirmed within a `WAIT`.
 //!
 //! While the successors are prompt, one `WAIT` behind each batch confirms it. While they are late,
 //! that would hold up releases and reads too. So batches then end with a list, their writes are
-//! deferred, and short `WAIT`s with further lists follow until a successor has reached their offset.
+//! deferred, and short `WAIT`s with further lists follow until the successors have reached their
+//! offset. If the primary tells no offsets, only the number in the reply to a `WAIT` confirms.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{Cause, CauseKind, Instant, Reply};
+use redlock_core::{Cause, CauseKind, Instant, Problem, Reply};
 
+use super::history::{Awaited, ContactQuery, ReplicaHistory, Supervisor};
 use super::wait_timeout;
-use crate::redis::codec::{OnlineReplica, Replication};
+use crate::redis::codec::{ListSource, OnlineReplica, Replication};
 use crate::redis::rules::pipeline::query::{Query, QueryReply, Topics, Wait};
 
 /// What one connection knows of the replicas of its server.
 pub(crate) struct ReplicaWatch {
     state: State,
-    /// The command that lists the replicas.
+    /// The command that lists the replicas, and whether the server's reply to it does.
     list: Topics,
+    has_list: bool,
     /// The last batch whose writes need nothing more.
     settled_batch: u64,
     /// The time of the quickest query.
     round_trip: Option<Duration>,
     history: ReplicaHistory,
-}
-
-/// What a connection passes on to the next one. It counts only if that has the same server.
-#[derive(Clone, Default)]
-pub(crate) struct ReplicaHistory {
-    /// The id and the offset of the replication stream in the last list.
-    stream: Option<Arc<str>>,
-    offset: u64,
-    /// Since when writes have waited, and none was confirmed.
-    waiting_since: Option<Instant>,
-    is_ruled_out: bool,
+    /// Replicas are online, and writes go on without them.
+    leaves_out_replicas: bool,
 }
 
 enum State {
@@ -48,45 +40,26 @@ enum State {
     Confirming(Successors),
 }
 
-/// The replicas of which one must confirm.
+/// The replicas for which writes wait.
 struct Successors {
     addresses: Vec<Arc<str>>,
-    /// For how many replicas a `WAIT` waits, because it counts those that are no successors too.
-    awaited: usize,
+    /// How many of them must confirm.
+    needed: usize,
+    /// For how many further replicas a `WAIT` waits, because it counts those that are no successors.
+    quick_others: usize,
     /// There may be such replicas, so only a list shows which have confirmed.
     needs_list: bool,
     are_late: bool,
 }
 
-/// Who decides which replica is promoted, and therefore when one is ruled out.
-#[derive(Clone, Copy)]
-pub(crate) enum Supervisor<'a> {
-    /// The client cannot ask, so it waits for [`MAX_SILENCE`].
-    Unknown,
-    Cluster {
-        /// The reply lists no working replica for the primary.
-        has_ruled_out: bool,
-    },
-    Sentinels(&'a dyn PromotionOrder),
-}
-
-/// The order in which sentinels would promote replicas.
-pub(crate) trait PromotionOrder {
-    /// Returns the rank of the replica at this address, or `None` if it would not be promoted. The
-    /// lowest comes first.
-    fn rank(&self, address: &Arc<str>) -> Option<u32>;
-
-    /// Returns whether each replica could be the first.
-    fn are_all_first(&self) -> bool;
-}
-
 /// What the reply to a query means for the deferred writes of its connection, and for the log.
 #[derive(Default)]
 pub(crate) struct Findings {
-    /// The offsets of the primary and of its furthest successor, if the reply has a list.
+    /// The offset of the primary and that which its successors have reached, if the reply has a list.
     pub(super) offsets: Option<(u64, u64)>,
     /// Set if no deferred write can be confirmed any more.
     pub(super) failure: Option<Cause>,
+    pub(crate) contact_query: Option<ContactQuery>,
     pub(crate) event: Option<ReplicaEvent>,
 }
 
@@ -95,7 +68,7 @@ pub(crate) struct Findings {
 pub(crate) enum ReplicaEvent {
     /// Writes go on without the replicas at these addresses.
     RuledOut(Vec<Arc<str>>),
-    /// A replica confirms writes. That is news only after `RuledOut`.
+    /// The replicas confirm writes. That is news only after `RuledOut`.
     Back,
     WaitRefused(Cause),
 }
@@ -106,9 +79,11 @@ impl ReplicaWatch {
         Self {
             state: State::Alone,
             list,
+            has_list: true,
             settled_batch: 0,
             round_trip: None,
             history: ReplicaHistory::default(),
+            leaves_out_replicas: false,
         }
     }
 
@@ -135,6 +110,11 @@ impl ReplicaWatch {
         matches!(&self.state, State::Confirming(successors) if successors.are_late)
     }
 
+    /// Returns whether writes go on without replicas whose return only a list would show.
+    pub(crate) const fn awaits_return_in_list(&self) -> bool {
+        self.leaves_out_replicas && self.history.has_offsets()
+    }
+
     /// Adds what a batch with writes needs to its query. `time_left` is the least of its requests.
     /// Without `may_block`, a `WAIT` follows only after the reply.
     pub(crate) fn ask_behind_writes(
@@ -149,55 +129,74 @@ impl ReplicaWatch {
 
         let has_wait = may_block && !successors.are_late;
         if has_wait {
-            query.add_wait(self.wait(successors, time_left));
+            query.add_wait(self.wait_behind_writes(successors.counted(), time_left));
         }
-        if !has_wait || successors.needs_list {
+        if self.history.has_offsets() && (!has_wait || successors.needs_list) {
             query.ask(self.list);
         }
     }
 
-    /// Adds what deferred writes need to a query. `has_offset` says whether a list has followed the
-    /// oldest of them.
-    pub(crate) fn ask_for_deferred(
-        &self,
-        time_left: Duration,
-        has_offset: bool,
-        query: &mut Query,
-    ) {
-        let State::Confirming(successors) = &self.state else {
+    /// Adds a `WAIT` for a replica that is ruled out, if no list would show that it has caught up.
+    pub(crate) fn ask_for_return(&self, time_left: Duration, query: &mut Query) {
+        if !self.leaves_out_replicas || self.history.has_offsets() {
             return;
-        };
-        query.ask(self.list);
-
-        // A `WAIT` has just failed, perhaps because the replica is gone. Another would delay that news.
-        let needs_list_first = successors.are_late && !has_offset;
-        if !needs_list_first {
-            query.add_wait(self.wait(successors, time_left));
         }
+
+        let needed = match &self.state {
+            State::Alone => 0,
+            State::Confirming(successors) => successors.needed,
+        };
+        query.add_wait(self.wait_behind_writes(needed + 1, time_left));
     }
 
-    fn wait(&self, successors: &Successors, time_left: Duration) -> Wait {
-        let timeout = if successors.are_late {
-            wait_timeout::FOR_LATE_SUCCESSOR
-        } else {
-            wait_timeout::for_successor(time_left, self.round_trip.unwrap_or_default())
-        };
-
+    fn wait_behind_writes(&self, replicas: usize, time_left: Duration) -> Wait {
+        let round_trip = self.round_trip.unwrap_or_default();
         Wait {
-            replicas: successors.awaited,
-            timeout,
+            replicas,
+            timeout: wait_timeout::for_successor(time_left, round_trip),
         }
     }
 
-    /// Says which replicas have not confirmed a write.
-    pub(crate) fn explain(&self) -> String {
-        match &self.state {
+    /// Returns the next query for deferred writes. `has_offset` says whether a list has followed the
+    /// oldest of them.
+    pub(crate) fn query_for_deferred(&self, has_offset: bool) -> Option<Query> {
+        let State::Confirming(successors) = &self.state else {
+            return None;
+        };
+
+        let mut query = Query::NONE;
+        if self.has_list {
+            query.ask(self.list);
+        }
+
+        let timeout = if !self.history.has_offsets() {
+            // Each `WAIT` may cover more of the stream than the last, so it must outlast the lag.
+            wait_timeout::MAX_FOR_SUCCESSOR
+        } else if successors.are_late && !has_offset {
+            // A `WAIT` has just failed, perhaps because the replica is gone. Another would delay
+            // that news.
+            return Some(query);
+        } else {
+            wait_timeout::FOR_LATE_SUCCESSOR
+        };
+
+        query.add_wait(Wait {
+            replicas: successors.counted(),
+            timeout,
+        });
+        Some(query)
+    }
+
+    /// Returns the cause for a write that ends without its confirmation. It names the replicas.
+    pub(crate) fn explain(&self) -> Cause {
+        let detail = match &self.state {
             State::Confirming(successors) => {
-                let addresses = successors.addresses.join(" or ");
+                let addresses = self.history.late(&successors.addresses).join(" or ");
                 format!("no confirmation in time from replica {addresses}")
             }
             State::Alone => "no confirmation in time".to_owned(),
-        }
+        };
+        Cause::described(CauseKind::NotReplicated, detail).with_problem(Problem::LateReplica)
     }
 }
 
@@ -222,27 +221,48 @@ impl ReplicaWatch {
             return Findings::failure(&format!("WAIT has failed: {code} {message}"));
         }
 
-        match &reply.server.replication {
-            Some(list) if list.is_primary => self.on_list(now, batch, list, reply, supervisor),
+        // The reply may have been unread for long, while this process was stopped.
+        let asked_at = now.saturating_sub(took);
+        let is_list_refused = reply.server.info.refusal().is_some() && self.list != Topics::ROLE;
+
+        let list = match &reply.server.replication {
             // Its writes are lost when it synchronizes with the new primary.
-            Some(_) => Findings::failure("the server is not a primary any more"),
-            None if reply.server.info.refusal().is_some() && self.list != Topics::ROLE => {
-                self.state = State::Alone;
-                Findings::default()
+            Some(list) if !list.is_primary => {
+                return Findings::failure("the server is not a primary any more");
             }
-            None if reply.asked.asks(self.list) => Findings::failure("the replicas are not listed"),
-            None => self.on_count(batch, reply),
+            Some(list) if list.source != ListSource::Hidden => {
+                self.has_list = list.source == ListSource::Listed;
+                self.history.on_list(asked_at, list, supervisor);
+                Some(list)
+            }
+            None if is_list_refused => {
+                self.has_list = false;
+                self.history.forget_offsets();
+                None
+            }
+            None if reply.asked.asks(self.list) => {
+                return Findings::failure("the replicas are not listed");
+            }
+            Some(_) | None => None,
+        };
+
+        match list {
+            Some(list) if self.history.has_offsets() => {
+                self.on_offsets(asked_at, batch, list, reply, supervisor)
+            }
+            None if self.history.has_offsets() => self.on_count_beside_offsets(batch, reply),
+            Some(_) | None => self.on_count_alone(asked_at, batch, reply, supervisor),
         }
     }
 
     /// Notes that a write which was sent at this time is deferred.
     pub(crate) fn on_deferred(&mut self, written_at: Instant) {
-        self.history.waiting_since.get_or_insert(written_at);
+        self.history.on_waiting(written_at);
     }
 
-    /// Notes that a successor has reached the offset of a write after this time.
-    pub(crate) fn on_reached(&mut self, after: Duration) {
-        self.history.waiting_since = None;
+    /// Notes that a deferred write needs nothing more after this time.
+    pub(crate) fn on_settled(&mut self, after: Duration) {
+        self.history.on_settled();
 
         if let State::Confirming(successors) = &mut self.state {
             successors.are_late = after > wait_timeout::MAX_FOR_SUCCESSOR;
@@ -258,12 +278,12 @@ impl ReplicaWatch {
         }
     }
 
-    /// Takes a reply without a list.
-    fn on_count(&mut self, batch: u64, reply: &QueryReply) -> Findings {
+    /// Takes a reply without a list, from a primary whose lists have offsets.
+    fn on_count_beside_offsets(&mut self, batch: u64, reply: &QueryReply) -> Findings {
         if let State::Confirming(successors) = &mut self.state
             && reply.wait.is_some()
         {
-            successors.are_late = reply.confirming() == 0;
+            successors.are_late = reply.confirming() < successors.needed;
 
             if !successors.are_late && !successors.needs_list {
                 self.settle(batch);
@@ -272,7 +292,45 @@ impl ReplicaWatch {
         Findings::default()
     }
 
-    fn on_list(
+    /// Takes any reply of a primary that tells no offsets.
+    fn on_count_alone(
+        &mut self,
+        now: Instant,
+        batch: u64,
+        reply: &QueryReply,
+        supervisor: Supervisor<'_>,
+    ) -> Findings {
+        let has_count = reply.wait.is_some();
+        if has_count {
+            self.history.on_count(reply.confirming());
+        }
+
+        let contact_query = self.history.rule_out(now, supervisor);
+        let Some(awaited) = self.history.awaited(supervisor) else {
+            return self.go_on_alone(supervisor);
+        };
+
+        let is_confirmed = reply.confirming() >= awaited.needed;
+        self.state = State::Confirming(Successors {
+            addresses: awaited.addresses,
+            needed: awaited.needed,
+            quick_others: 0,
+            needs_list: false,
+            are_late: !is_confirmed && (has_count || self.are_late()),
+        });
+
+        if is_confirmed {
+            self.settle(batch);
+        }
+        Findings {
+            contact_query,
+            event: self.review_left_out(is_confirmed, supervisor),
+            ..Findings::default()
+        }
+    }
+
+    /// Takes a reply whose list has offsets.
+    fn on_offsets(
         &mut self,
         now: Instant,
         batch: u64,
@@ -280,135 +338,119 @@ impl ReplicaWatch {
         reply: &QueryReply,
         supervisor: Supervisor<'_>,
     ) -> Findings {
-        let first = successors_in(list, supervisor);
-        let reached = first.first().map_or(0, |replica| replica.offset);
-        let silence = first.iter().map(|it| it.silence).min().unwrap_or_default();
+        let contact_query = self.history.rule_out(now, supervisor);
+        let Some(awaited) = self.history.awaited(supervisor) else {
+            return self.go_on_alone(supervisor);
+        };
 
-        let was_ruled_out = self.history.is_ruled_out;
-        self.history.on_list(list, reached);
-        if first.is_empty() || self.history.rules_out(now, silence, supervisor) {
-            return self.go_on_alone(list, was_ruled_out);
-        }
-
-        let count = WaitCount::new(reply, list, &first);
-        let may_have_others =
-            matches!(supervisor, Supervisor::Sentinels(order) if !order.are_all_first());
-        let others = list.online.len() - first.len();
+        let count = WaitCount::new(reply, list, &awaited);
+        let others = list.online.len().saturating_sub(awaited.addresses.len());
+        let needs_list = match supervisor {
+            // Any replica may be promoted, also one that is ruled out and has just caught up.
+            Supervisor::Unknown => list.online.iter().any(OnlineReplica::is_backup),
+            Supervisor::Cluster(_) => list.online.len() != awaited.needed || awaited.seem_silent,
+            Supervisor::Sentinels(order) => others > 0 || !order.are_all_first(),
+        };
+        let quick_others = match &self.state {
+            _ if !needs_list => 0,
+            State::Confirming(successors) if reply.wait.is_none() => successors.quick_others,
+            _ => count.quick_others,
+        };
 
         // A `WAIT` that has ended early has counted other replicas, and says nothing of a successor.
-        let seem_late = self.are_late() || count.has_timed_out || silence >= MISSED_ACK;
-        let awaited = match &self.state {
-            State::Confirming(successors) if reply.wait.is_none() => successors.awaited,
-            _ => count.quick_others + 1,
-        };
+        let seem_late = self.are_late() || count.has_timed_out || awaited.seem_silent;
         self.state = State::Confirming(Successors {
-            addresses: first.iter().map(|it| Arc::clone(&it.address)).collect(),
-            awaited: awaited.min(others + 1),
-            needs_list: may_have_others || others > 0,
-            are_late: seem_late && !count.exceeds_others,
+            addresses: awaited.addresses,
+            needed: awaited.needed,
+            quick_others: quick_others.min(others),
+            needs_list,
+            are_late: seem_late && count.beyond_others < awaited.needed,
         });
 
-        let is_confirmed = count.has_successor || reached >= list.offset;
+        let written = list.offset.unwrap_or(u64::MAX);
+        let is_confirmed = count.successors >= awaited.needed || awaited.reached >= written;
         if is_confirmed {
             self.settle(batch);
         }
-        self.history.is_ruled_out = false;
         Findings {
-            offsets: Some((list.offset, reached)),
+            offsets: Some((written, awaited.reached)),
             failure: None,
-            event: (was_ruled_out || is_confirmed).then_some(ReplicaEvent::Back),
+            contact_query,
+            event: self.review_left_out(is_confirmed, supervisor),
         }
     }
 
-    /// Stops waiting for replicas, until a later list has a successor.
-    fn go_on_alone(&mut self, list: &Replication, was_ruled_out: bool) -> Findings {
+    /// Stops waiting for replicas, until a later reply shows a successor.
+    fn go_on_alone(&mut self, supervisor: Supervisor<'_>) -> Findings {
         self.state = State::Alone;
-        self.history.waiting_since = None;
+        self.history.on_settled();
 
-        let replicas = list.online.iter().filter(|it| !it.is_backup());
-        let addresses: Vec<_> = replicas.map(|it| Arc::clone(&it.address)).collect();
-        self.history.is_ruled_out = !addresses.is_empty();
-
-        let is_new = self.history.is_ruled_out && !was_ruled_out;
+        let is_confirmed = false;
         Findings {
-            event: is_new.then_some(ReplicaEvent::RuledOut(addresses)),
+            event: self.review_left_out(is_confirmed, supervisor),
             ..Findings::default()
         }
     }
 
+    /// Notes whether writes go on without replicas, and returns what the log may have to say.
+    fn review_left_out(
+        &mut self,
+        is_confirmed: bool,
+        supervisor: Supervisor<'_>,
+    ) -> Option<ReplicaEvent> {
+        let left_out = self.history.left_out(supervisor);
+        let had_left_out = self.leaves_out_replicas;
+        self.leaves_out_replicas = !left_out.is_empty();
+
+        if self.leaves_out_replicas {
+            return (!had_left_out).then_some(ReplicaEvent::RuledOut(left_out));
+        }
+        let is_back = self.is_confirming() && (had_left_out || is_confirmed);
+        is_back.then_some(ReplicaEvent::Back)
+    }
+
     fn settle(&mut self, batch: u64) {
         self.settled_batch = self.settled_batch.max(batch);
-        self.history.waiting_since = None;
+        self.history.on_settled();
     }
 }
 
-impl ReplicaHistory {
-    /// Returns whether replicas are online, and writes go on without them.
-    pub(crate) const fn is_ruled_out(&self) -> bool {
-        self.is_ruled_out
-    }
-
-    /// Takes a list, in which the furthest successor has `reached` this offset.
-    fn on_list(&mut self, list: &Replication, reached: u64) {
-        let is_other_server = list.id.is_some() && list.id != self.stream;
-        let has_caught_up = reached >= self.offset;
-        if is_other_server || has_caught_up {
-            self.waiting_since = None;
-            self.is_ruled_out = false;
-        }
-
-        if is_other_server {
-            self.stream.clone_from(&list.id);
-        }
-        self.offset = list.offset;
-    }
-
-    /// Returns whether writes may go on without successors that have been silent for so long.
-    fn rules_out(&self, now: Instant, silence: Duration, supervisor: Supervisor<'_>) -> bool {
-        match supervisor {
-            Supervisor::Unknown => {
-                let waited = self.waiting_since.map(|since| now.saturating_since(since));
-                // The server counts whole seconds, so its number may be almost one too high.
-                let is_silent = silence > MAX_SILENCE || waited >= Some(MAX_SILENCE);
-                self.is_ruled_out || is_silent
-            }
-            Supervisor::Cluster { has_ruled_out } => self.is_ruled_out || has_ruled_out,
-            // A replica that the sentinels rule out is no successor.
-            Supervisor::Sentinels(_) => false,
-        }
+impl Successors {
+    /// Returns for how many replicas a `WAIT` waits.
+    const fn counted(&self) -> usize {
+        self.needed + self.quick_others
     }
 }
 
 /// What the number in the reply to a `WAIT` says, together with the list behind it.
 struct WaitCount {
     has_timed_out: bool,
-    /// A listed successor is among the replicas that have confirmed.
-    has_successor: bool,
-    /// More replicas have confirmed than the listed ones that are no successors.
-    exceeds_others: bool,
-    /// How many replicas that are no successors have confirmed. The next `WAIT` waits for one more,
-    /// or these would end it before a successor has replied.
+    /// How many listed successors are among the replicas that have confirmed.
+    successors: usize,
+    /// How many more replicas have confirmed than the listed ones that are no successors.
+    beyond_others: usize,
+    /// How many replicas that are no successors have confirmed. The next `WAIT` waits for these too,
+    /// or they would end it before the successors have replied.
     quick_others: usize,
 }
 
 impl WaitCount {
-    fn new(reply: &QueryReply, list: &Replication, successors: &[&OnlineReplica]) -> Self {
+    fn new(reply: &QueryReply, list: &Replication, awaited: &Awaited) -> Self {
         let confirming = reply.confirming();
-        let is_successor =
-            |replica: &&OnlineReplica| successors.iter().any(|it| it.address == replica.address);
+        let is_other = |replica: &&OnlineReplica| !awaited.addresses.contains(&replica.address);
 
         // Offsets only grow, so the replicas that `WAIT` has counted are those with the highest.
         let counted = list.online.iter().take(confirming);
-        let listed_others = counted.clone().filter(|it| !is_successor(it)).count();
-        let beyond_successors = confirming.saturating_sub(successors.len());
+        let listed_others = counted.clone().filter(is_other).count();
+        let beyond_successors = confirming.saturating_sub(awaited.addresses.len());
 
         Self {
             has_timed_out: reply
                 .asked
                 .wait()
                 .is_some_and(|it| confirming < it.replicas),
-            has_successor: counted.count() > listed_others,
-            exceeds_others: confirming > listed_others,
+            successors: counted.count() - listed_others,
+            beyond_others: confirming - listed_others,
             quick_others: listed_others.max(beyond_successors),
         }
     }
@@ -416,36 +458,17 @@ impl WaitCount {
 
 impl Findings {
     fn failure(detail: &str) -> Self {
+        Self::of_failure(Cause::with_detail(CauseKind::NotReplicated, detail))
+    }
+
+    /// Returns findings that fail all deferred writes with this cause.
+    pub(crate) fn of_failure(cause: Cause) -> Self {
         Self {
-            failure: Some(Cause::with_detail(CauseKind::NotReplicated, detail)),
+            failure: Some(cause),
             ..Self::default()
         }
     }
 }
-
-/// Returns the successors, the one with the highest offset first.
-fn successors_in<'a>(list: &'a Replication, supervisor: Supervisor<'_>) -> Vec<&'a OnlineReplica> {
-    let rank = |replica: &OnlineReplica| match supervisor {
-        _ if replica.is_backup() => None,
-        Supervisor::Sentinels(order) => order.rank(&replica.address),
-        Supervisor::Unknown | Supervisor::Cluster { .. } => Some(0),
-    };
-
-    let Some(first) = list.online.iter().filter_map(rank).min() else {
-        return Vec::new();
-    };
-    list.online
-        .iter()
-        .filter(|it| rank(it) == Some(first))
-        .collect()
-}
-
-/// For how long writes wait for silent replicas, if the node can ask neither sentinels nor a
-/// cluster. Sentinels take about as long. A lease with the default ttl outlasts it.
-const MAX_SILENCE: Duration = Duration::from_secs(7);
-
-/// A replica that works acknowledges each second.
-const MISSED_ACK: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 #[path = "watch_tests.rs"]

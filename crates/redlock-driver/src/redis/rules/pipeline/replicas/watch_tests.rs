@@ -1,9 +1,12 @@
 //! The primary has written up to the offset 100, unless a test says otherwise.
 
+use std::assert_matches;
+
 use redlock_core::ServerError;
 
 use super::*;
 use crate::redis::codec::ServerState;
+use crate::redis::rules::pipeline::{ClusterContact, PromotionOrder};
 use crate::redis::rules::testing::at;
 
 const TIME_LEFT: Duration = Duration::from_millis(500);
@@ -33,14 +36,14 @@ fn list(replicas: &[(&str, u64, u64)]) -> Replication {
     let replica = |&(address, offset, silence): &(&str, u64, u64)| OnlineReplica {
         address: address.into(),
         offset,
-        silence: Duration::from_secs(silence),
+        silence: Some(Duration::from_secs(silence)),
     };
     Replication {
         id: Some("stream".into()),
         is_primary: true,
-        offset: 100,
+        offset: Some(100),
         online: replicas.iter().map(replica).collect(),
-        syncing: Vec::new(),
+        ..Replication::default()
     }
 }
 
@@ -158,21 +161,150 @@ fn new_client_does_not_wait_for_a_replica_that_the_primary_has_long_missed() {
     }
 }
 
-#[test]
-fn only_its_cluster_rules_out_the_replica_of_a_shard() {
-    let replicas = || list(&[("a:1", 90, 50)]);
-    let cluster = |has_ruled_out| Supervisor::Cluster { has_ruled_out };
-    let mut connection = Connection::new(replicas(), cluster(false));
+/// Returns a cluster whose majority, and so many replicas, the client has reached at this time.
+fn cluster(millis: u64, replicas: Option<usize>) -> Supervisor<'static> {
+    Supervisor::Cluster(Some(ClusterContact {
+        asked_at: at(millis),
+        replicas,
+    }))
+}
 
-    for (millis, has_ruled_out, counts) in [
-        (0, false, false),
-        (50_000, false, false),
-        (50_100, true, true),
-        (51_100, false, true),
-    ] {
-        connection.write(millis, Reply::Int(0), replicas(), cluster(has_ruled_out));
-        assert_eq!(connection.counts(), counts, "{millis}");
+const CUT_OFF: Supervisor<'static> = Supervisor::Cluster(None);
+
+#[test]
+fn replica_that_loads_is_ruled_out_at_once_in_each_deployment() {
+    for supervisor in [PLAIN, SENTINELS, CUT_OFF] {
+        let loading = || list(&[("first:1", 0, 0)]);
+        let mut connection = Connection::new(loading(), supervisor);
+
+        connection.write(10_000, Reply::Int(0), loading(), supervisor);
+        assert!(!connection.counts());
+        connection.write(10_300, Reply::Int(0), loading(), supervisor);
+        assert!(connection.counts());
     }
+}
+
+#[test]
+fn replica_that_loads_comes_behind_one_that_is_in_sync() {
+    let replicas = || list(&[("second:1", 90, 0), ("first:1", 0, 0)]);
+    let mut connection = Connection::new(replicas(), SENTINELS);
+
+    connection.write(0, Reply::Int(1), replicas(), SENTINELS);
+    assert!(connection.counts());
+}
+
+#[test]
+fn silent_replica_of_a_new_primary_is_not_taken_to_load() {
+    let empty = Replication {
+        offset: Some(0),
+        ..list(&[("a:1", 0, 0)])
+    };
+    let mut connection = Connection::new(empty, PLAIN);
+
+    for seconds in 0..=8 {
+        let silent = list(&[("a:1", 0, seconds)]);
+        connection.write(10_000 + seconds * 1_000, Reply::Int(0), silent, PLAIN);
+        assert_eq!(connection.counts(), seconds == 8, "{seconds}");
+    }
+}
+
+#[test]
+fn replica_that_answers_is_ruled_out_after_seven_seconds_in_each_deployment() {
+    for supervisor in [PLAIN, SENTINELS, CUT_OFF] {
+        let lagging = || list(&[("first:1", 90, 0)]);
+        let mut connection = Connection::new(lagging(), supervisor);
+
+        for (millis, counts) in [(10_000, false), (16_999, false), (17_000, true)] {
+            connection.write(millis, Reply::Int(0), lagging(), supervisor);
+            assert_eq!(connection.counts(), counts, "{millis}");
+        }
+    }
+}
+
+#[test]
+fn primary_that_may_be_cut_off_releases_no_write() {
+    for supervisor in [SENTINELS, CUT_OFF] {
+        let mut connection = Connection::new(list(&[("first:1", 90, 0)]), supervisor);
+
+        for seconds in 0..50 {
+            let silent = list(&[("first:1", 90, seconds)]);
+            connection.write(10_000 + seconds * 1_000, Reply::Int(0), silent, supervisor);
+            assert!(!connection.counts(), "{seconds}");
+        }
+    }
+}
+
+#[test]
+fn all_replicas_of_a_shard_confirm_unless_the_client_finds_one_down() {
+    let mut connection = Connection::new(list(&[("a:1", 90, 0), ("b:1", 90, 0)]), CUT_OFF);
+    assert_eq!(connection.query().wait().map(|wait| wait.replicas), Some(2));
+
+    let mut write = |millis, supervisor| {
+        let replicas = list(&[("a:1", 100, 0), ("b:1", 90, 2)]);
+        let findings = connection.write(millis, Reply::Int(1), replicas, supervisor);
+        (connection.counts(), findings.contact_query)
+    };
+    let query = Some(ContactQuery::PrimariesAndReplicas);
+
+    assert_eq!(write(10_000, CUT_OFF), (false, None));
+    assert_eq!(write(11_000, CUT_OFF), (false, query));
+    // The result is from before the write, or the silent replica has replied to the client.
+    assert_eq!(write(11_100, cluster(9_000, Some(1))), (false, query));
+    assert_eq!(write(11_200, cluster(11_000, Some(2))), (false, query));
+
+    assert_eq!(write(12_000, cluster(11_000, Some(1))), (true, None));
+}
+
+#[test]
+fn replica_that_a_shard_has_dropped_is_awaited_until_the_client_finds_it_down() {
+    for (silence, replicas_reached) in [(0, None), (5, Some(0))] {
+        let mut connection = Connection::new(list(&[("a:1", 90, silence)]), CUT_OFF);
+
+        for millis in [10_000, 11_000, 30_000] {
+            connection.write(millis, Reply::Int(0), list(&[]), CUT_OFF);
+            assert!(!connection.counts(), "{silence}, {millis}");
+        }
+
+        let majority = cluster(30_000, replicas_reached);
+        connection.write(31_000, Reply::Int(0), list(&[]), majority);
+        assert!(connection.counts(), "{silence}");
+    }
+}
+
+#[test]
+fn shard_that_executes_writes_for_a_minute_is_not_cut_off() {
+    let mut connection = Connection::new(list(&[("a:1", 90, 5)]), CUT_OFF);
+    let mut write = |millis| {
+        connection.write(millis, Reply::Int(0), list(&[]), CUT_OFF);
+        connection.counts()
+    };
+
+    assert_eq!(
+        [10_000, 69_000, 70_000, 70_100].map(&mut write),
+        [false, false, false, true]
+    );
+}
+
+#[test]
+fn replica_without_an_offset_confirms_by_the_count_of_wait() {
+    let counted = || Replication::counted(1, ListSource::Counted);
+    let mut connection = Connection::new(counted(), PLAIN);
+    let mut wait = |millis, count| {
+        connection.batch += 1;
+        let mut reply = QueryReply::missing(Query::NONE);
+        reply.set_wait(Some(Reply::Int(count)));
+
+        let batch = (connection.batch, Duration::ZERO);
+        let findings = connection.watch.on_reply(at(millis), batch, &reply, PLAIN);
+        connection.watch.on_deferred(at(millis));
+        (connection.counts(), findings.event)
+    };
+
+    assert!(wait(0, 1).0);
+    assert!(!wait(6_999, 0).0);
+    assert_matches!(wait(7_000, 0), (true, Some(ReplicaEvent::RuledOut(_))));
+    assert_eq!(wait(15_000, 1), (true, Some(ReplicaEvent::Back)));
+    assert!(connection.watch.is_confirming());
 }
 
 #[test]
