@@ -102,6 +102,8 @@ problems! {
     Starting => "the server has just started",
     /// The server has evicted keys at an unknown time. A call waits as for the restart guard.
     RecentEviction => "the server may have just evicted keys",
+    /// The replica of the primary may have been promoted. A call waits as for the restart guard.
+    LostReplica => "the primary has lost its replica, which may have been promoted",
     /// The queries of a dial have used up the time of a call, which begins again.
     SlowDial => "still connecting",
     /// The restart guard does not know when the server was started.
@@ -146,7 +148,7 @@ impl Problem {
     pub fn cause(self) -> Cause {
         let kind = match self {
             Self::StillConnecting | Self::SlowDial => CauseKind::Timeout,
-            Self::Starting | Self::RecentEviction => CauseKind::Quarantined,
+            Self::Starting | Self::RecentEviction | Self::LostReplica => CauseKind::Quarantined,
             _ => CauseKind::Unreachable,
         };
 
@@ -163,7 +165,10 @@ impl Problem {
     /// Whether a call that fails for this begins again, once its node takes acquires.
     #[must_use]
     pub const fn begins_call_again(self) -> bool {
-        matches!(self, Self::Starting | Self::RecentEviction | Self::SlowDial)
+        matches!(
+            self,
+            Self::Starting | Self::RecentEviction | Self::LostReplica | Self::SlowDial
+        )
     }
 
     /// Whether the user lacks an ACL permission.

@@ -40,6 +40,14 @@ impl LeaseMachine {
         });
     }
 
+    /// Returns whether the commands under way are those of an extension, and not of a renewal.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn is_extending(&self) -> bool {
+        self.round.live && self.round.operation == Operation::Extend
+    }
+
     /// Returns for how long the extension that has prepared a hand-over has waited for replicas.
     /// A ticket would lack that time.
     #[doc(hidden)]

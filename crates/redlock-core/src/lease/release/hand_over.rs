@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use super::cleanup::{AcquireState, CleanupEntry, DeleteState};
 use super::early_end::EarlyEnd;
-use crate::cause::CauseKind;
+use crate::cause::{CauseKind, Problem};
 use crate::command::DelayedRelease;
 use crate::config::ConfigError;
 use crate::error::{Error, ExtendError, LockLost, NotHeld, Operation};
@@ -94,7 +94,10 @@ impl LeaseMachine {
         };
 
         let is_unconfirmed = |node: &NodeState| match &node.vote {
-            VoteState::Fault(fault) => fault.cause().kind() == CauseKind::NotReplicated,
+            VoteState::Fault(fault) => {
+                let cause = fault.cause();
+                cause.kind() == CauseKind::NotReplicated || cause.problem() == Problem::LostReplica
+            }
             _ => false,
         };
         let lacks_confirmation = self.round.has_deferred() || self.nodes.iter().any(is_unconfirmed);
