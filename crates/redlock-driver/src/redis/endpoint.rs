@@ -61,6 +61,14 @@ impl Endpoint {
         }
     }
 
+    /// Counts the replicas that the last map of its cluster has for this primary.
+    pub(crate) fn count_replicas(&self) -> usize {
+        match self {
+            Self::Cluster(members, Some(primary)) => members.map().replicas_of(primary).count(),
+            Self::Server(_) | Self::Sentinel(_) | Self::Cluster(_, None) => 0,
+        }
+    }
+
     /// Whether the servers that get requests are reached with TLS.
     pub(crate) fn is_tls(&self) -> bool {
         is_tls(self.settings().client())

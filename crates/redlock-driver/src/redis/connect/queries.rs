@@ -12,7 +12,23 @@ use crate::redis::socket::Connection;
 pub(crate) async fn query_run(connection: &impl Connection) -> Result<ServerState, Cause> {
     let mut commands = PackedPipeline::with_capacity(1);
     commands.push([&b"INFO"[..], b"server"], 0);
+    read_info(connection, commands).await
+}
 
+/// Asks a server for the default sections of `INFO`.
+///
+/// # Errors
+/// The cause, if the connection broke.
+pub(crate) async fn query_info(connection: &impl Connection) -> Result<ServerState, Cause> {
+    let mut commands = PackedPipeline::with_capacity(1);
+    commands.push([&b"INFO"[..]], 0);
+    read_info(connection, commands).await
+}
+
+async fn read_info(
+    connection: &impl Connection,
+    commands: PackedPipeline,
+) -> Result<ServerState, Cause> {
     let mut server = ServerState::default();
     for reply in call(connection, commands).await? {
         server.add_info(&reply);

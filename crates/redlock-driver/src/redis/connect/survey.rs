@@ -34,6 +34,40 @@ pub(crate) async fn query_each_address<'a, T, F: Future<Output = Option<T>>>(
     join_all(by_host).await.into_iter().flatten().collect()
 }
 
+/// Runs `query` so many times at once, for the addresses of a host in turn. Returns the results that
+/// have come by `deadline`.
+pub(crate) async fn query_at_once<T, F: Future<Output = Option<T>>>(
+    runtime: &impl Connect,
+    host: &Server,
+    connections: usize,
+    deadline: Instant,
+    query: impl Fn(Attempt) -> F,
+) -> Vec<T> {
+    let addresses = addresses(runtime, host, deadline).await;
+
+    let mut queries = Vec::new();
+    for address in addresses.into_iter().cycle().take(connections) {
+        queries.push(query_address(runtime, address, deadline, &query));
+    }
+    join_all(queries)
+        .await
+        .into_iter()
+        .flatten()
+        .flatten()
+        .collect()
+}
+
+/// Runs `query` for one address. Returns `None` if it has not ended by `deadline`.
+async fn query_address<F: Future>(
+    runtime: &impl Connect,
+    address: Option<SocketAddr>,
+    deadline: Instant,
+    query: impl Fn(Attempt) -> F,
+) -> Option<F::Output> {
+    let attempt = Attempt::until(deadline).with_address(address);
+    timeout_at(runtime, deadline, query(attempt)).await
+}
+
 /// Runs `query` at least `connections` times for one host, if the time allows.
 async fn query_host<T, F: Future<Output = Option<T>>>(
     runtime: &impl Connect,
@@ -50,7 +84,7 @@ async fn query_host<T, F: Future<Output = Option<T>>>(
 
     let query = &query;
     let times = connections.div_ceil(addresses.len().max(1));
-    let query_address = |address: Option<SocketAddr>, deadline| async move {
+    let query_repeatedly = |address: Option<SocketAddr>, deadline| async move {
         let name: Arc<str> = match address {
             Some(address) => address.to_string().into(),
             None => node_name(host.client()),
@@ -61,8 +95,7 @@ async fn query_host<T, F: Future<Output = Option<T>>>(
             // The previous connection is closed by its task, which must run first.
             sleep(runtime, Duration::from_millis(1)).await;
 
-            let attempt = Attempt::until(deadline).with_address(address);
-            match timeout_at(runtime, deadline, query(attempt)).await {
+            match query_address(runtime, address, deadline, query).await {
                 Some(Some(result)) => results.push((Arc::clone(&name), result)),
                 Some(None) => {}
                 None => break,
@@ -81,7 +114,7 @@ async fn query_host<T, F: Future<Output = Option<T>>>(
 
         let mut queries = Vec::new();
         for address in group {
-            queries.push(query_address(*address, end));
+            queries.push(query_repeatedly(*address, end));
         }
         results.extend(join_all(queries).await.into_iter().flatten());
     }

@@ -100,7 +100,7 @@ pub(crate) struct RestoreCount {
     pub(crate) not_restored: u64,
 }
 
-/// What the log says once about the protection against failovers and eviction.
+/// What the log says about the protection against failovers and eviction.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Notice {
     /// The server refuses `INFO`.
@@ -112,6 +112,8 @@ pub(crate) enum Notice {
     /// Writes go on without the replicas at these addresses.
     RuledOut(Vec<Arc<str>>),
     ReplicaBack,
+    /// The address leads to a replica that has been promoted.
+    Successor,
 }
 
 /// Why a connection is left.

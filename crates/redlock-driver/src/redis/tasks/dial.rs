@@ -9,10 +9,10 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::join;
 use redis::{RedisError, Value, cmd};
-use redlock_core::{Cause, CauseKind, ErrorClass};
+use redlock_core::{Cause, CauseKind, ErrorClass, Instant};
 
-use super::server_queries;
 use super::shared::Shared;
+use super::{current_primary, server_queries};
 use crate::redis::codec::{self, Greeting};
 use crate::redis::connect::{
     Attempt, CONNECT_TIMEOUT, DIAL_TIMEOUT, Progress, Purpose, Resolved, backoff, no_connection,
@@ -69,7 +69,22 @@ pub(super) async fn dial<R: Connect>(
                 None => endpoint.connect(runtime, &attempt, Purpose::Requests).await,
             }
         };
-        let (connection, greeting) = server_queries::open_and_query(shared, open).await?;
+        let opened_at = runtime.now();
+        let (mut connection, mut greeting) = server_queries::open_and_query(shared, open).await?;
+
+        // After a failure of DNS, the connection is a fallback and grants nothing.
+        if let Some(first) = &greeting
+            && attempt.resolved().failure.is_none()
+            && let Some(successor) = find_successor(shared, first, opened_at).await
+        {
+            (connection, greeting) = server_queries::query_opened(shared, successor, open).await?;
+        }
+
+        if let Some(greeting) = &mut greeting {
+            greeting
+                .server
+                .add_cluster_replicas(endpoint.count_replicas());
+        }
 
         // Replicas confirm by `WAIT`, which covers only the writes of its own connection.
         if replicas > 0 {
@@ -87,6 +102,29 @@ pub(super) async fn dial<R: Connect>(
     };
     // After `limit` the dial is only late, and goes on for later requests.
     within(runtime, limit.max(DIAL_TIMEOUT), &progress, connect).await
+}
+
+/// Returns a connection to the current primary, if the address leads to several and the one that was
+/// opened at this time is not that.
+async fn find_successor<R: Connect>(
+    shared: &Shared<R>,
+    first: &Greeting,
+    opened_at: Instant,
+) -> Option<R::Connection> {
+    let Endpoint::Server(host) = &shared.endpoint else {
+        return None;
+    };
+    let lineage = first.server.lineage.as_ref()?;
+    if !shared.lock().machine.must_compare(first) {
+        return None;
+    }
+
+    let now = shared.runtime.now();
+    let limit = current_primary::time_limit(now.saturating_since(opened_at));
+    shared.input(|machine, now| machine.on_further_query(now, limit));
+
+    let deadline = now.saturating_add(limit);
+    current_primary::find_successor(&shared.runtime, host, lineage, deadline).await
 }
 
 /// Returns the primary that the sentinels name. While they are undecided, it fails after `limit`.

@@ -3,6 +3,7 @@
 //! A *managed* node opens its own connections, and has one mutex and one task. An *unmanaged* node
 //! uses a connection of the user, and the future of each request makes its own calls.
 
+mod current_primary;
 mod dial;
 mod lag_rules;
 mod last_connection;

@@ -23,8 +23,18 @@ pub(super) async fn open_and_query<R: Connect, F>(
 where
     F: Future<Output = Result<R::Connection, Cause>>,
 {
-    let mut connection = open().await?;
+    query_opened(shared, open().await?, open).await
+}
 
+/// Does the same on a connection that is open already. `open` makes another if the peer closes it.
+pub(super) async fn query_opened<R: Connect, F>(
+    shared: &Shared<R>,
+    mut connection: R::Connection,
+    open: impl Fn() -> F,
+) -> Result<(R::Connection, Option<Greeting>), Cause>
+where
+    F: Future<Output = Result<R::Connection, Cause>>,
+{
     let Some(mut query) = shared.lock().machine.dial_query(shared.runtime.now()) else {
         return Ok((connection, None));
     };

@@ -95,7 +95,21 @@ impl<S> ConnectionSet<S> {
         self.options.info_from = info_from;
         self.options.wait_from = wait_from;
         self.options.can_evict = can_evict;
+        self.pass_on_options();
+    }
 
+    /// Sets whether executed writes wait, because the primary may have been replaced.
+    pub(crate) fn hold_writes(&mut self, holds_writes: bool) {
+        self.options.holds_writes = holds_writes;
+        self.pass_on_options();
+    }
+
+    #[inline]
+    pub(crate) const fn holds_writes(&self) -> bool {
+        self.options.holds_writes
+    }
+
+    fn pass_on_options(&mut self) {
         let options = self.options;
         for connection in self.iter_mut() {
             connection.set_options(options);

@@ -109,7 +109,7 @@ impl<S> NodeMachine<S> {
             Topics::NONE
         };
 
-        connection.plan_memory_query(further);
+        connection.plan_query(Topics::EVICTION | further);
         connection.write(now, &mut VecDeque::new())
     }
 }

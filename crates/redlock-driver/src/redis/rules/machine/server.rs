@@ -48,7 +48,10 @@ impl<S> NodeMachine<S> {
 
         // Without a guard, later connections ask behind their first write, which saves a round trip.
         let needs_count = self.may_count_replicas() && self.server.state().hides_replicas();
-        let is_needed = has_guard || needs_count || (is_first && self.needs_info());
+        let is_needed = has_guard
+            || needs_count
+            || self.succession.is_replicated()
+            || (is_first && self.needs_info());
         if !is_needed || !self.server.may_query_in_dial(now) {
             return None;
         }
@@ -86,6 +89,10 @@ impl<S> NodeMachine<S> {
 
     /// Takes what the server of a new connection says about itself, before the first write.
     pub(crate) fn on_greeting(&mut self, now: Instant, generation: u64, greeting: Greeting) {
+        if self.follows_address() && self.is_in_use(generation) {
+            self.on_new_primary(now, generation, &greeting);
+        }
+
         let Greeting {
             run,
             server,
@@ -119,6 +126,7 @@ impl<S> NodeMachine<S> {
         } else if is_in_use {
             self.on_run(now, asked_at, run);
         }
+        self.review_search(now);
     }
 
     fn update_long_guard(&mut self, now: Instant, asked_at: Instant, server: &ServerState) {
@@ -170,6 +178,9 @@ impl<S> NodeMachine<S> {
         reply: QueryReply,
     ) -> Findings {
         let findings = self.watch_replicas(now, batch, took, &reply);
+        if self.follows_address() {
+            self.watch_primary(now, batch.generation, &reply);
+        }
 
         let is_current = self.connections.is_current(batch.generation);
         if reply.asked.asks(Topics::INFO | Topics::EVICTION) {

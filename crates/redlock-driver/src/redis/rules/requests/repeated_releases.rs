@@ -374,6 +374,11 @@ impl<S> PendingReleases<S> {
         }
     }
 
+    /// Remembers the last releases from here on, because the server has a replica.
+    pub(crate) fn keep_recent(&mut self) {
+        self.recent.get_or_insert_default();
+    }
+
     /// Makes the last releases pending again, because a promoted replica may still have their keys.
     pub(crate) fn repeat_recent(&mut self, now: Instant) {
         let Some(recent) = &mut self.recent else {

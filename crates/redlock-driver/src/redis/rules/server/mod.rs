@@ -7,6 +7,7 @@
 //! | [`restart`] | what a server that has just started is sent, and which keys may be restored |
 //! | [`watches`] | which keys of held leases are read, and which leases hear of a loss |
 //! | [`long_guard`] | whether the server has run for long enough to vote |
+//! | [`succession`] | whether another primary may have taken the place of the server |
 //! | [`eviction`] | whether the server is evicting keys, and grants nothing |
 
 pub(super) mod dial_query;
@@ -14,6 +15,7 @@ pub(super) mod eviction;
 pub(super) mod long_guard;
 pub(super) mod replica_count;
 pub(super) mod restart;
+pub(super) mod succession;
 pub(super) mod watches;
 
 use std::time::Duration;

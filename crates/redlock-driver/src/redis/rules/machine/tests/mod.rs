@@ -6,6 +6,7 @@ mod eviction;
 mod probes;
 mod replicas;
 mod restart;
+mod succession;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -16,7 +17,7 @@ use redis::Value;
 use redlock_core::{Fault, Instant, Problem, Reply, script};
 
 use super::NodeMachine;
-use crate::redis::codec::{self, PackedPipeline};
+use crate::redis::codec::{self, Greeting, PackedPipeline};
 use crate::redis::connect::Resolved;
 use crate::redis::rules::kind::NodeKind;
 use crate::redis::rules::outbox::{GuardQuery, Notice, Output};
@@ -31,6 +32,9 @@ struct Node {
     machine: NodeMachine<usize>,
     millis: u64,
     server: Server,
+    /// The server to which the address leads, if that is not the one of the current connection.
+    other: Option<Server>,
+    dials: usize,
     guard_query: Option<(u64, GuardQuery)>,
     results: Vec<Option<Result<Reply, Fault>>>,
     notices: Vec<Notice>,
@@ -73,6 +77,8 @@ impl Node {
             machine: NodeMachine::new(NodeKind::Standalone, settings, Arc::default()),
             millis: START,
             server,
+            other: None,
+            dials: 0,
             guard_query: None,
             results: Vec::new(),
             notices: Vec::new(),
@@ -160,22 +166,35 @@ impl Node {
             return self.machine.on_dial_failed(now, Problem::Refused.cause());
         }
 
-        let query = self.machine.dial_query(now);
+        self.dials += 1;
+        self.swap_servers();
+
+        let greeting = self.machine.dial_query(now).map(|query| self.greet(query));
+        if self.machine.keeps_connection(now, greeting.as_ref()) {
+            return self.swap_servers();
+        }
+        self.other = None;
+
         let Some(generation) = self.machine.on_dialled(now, Resolved::default()) else {
             return;
         };
-
-        if let Some(query) = query {
-            self.greet(generation, query);
+        if let Some(greeting) = greeting {
+            self.machine.on_greeting(now, generation, greeting);
         }
     }
 
-    fn greet(&mut self, generation: u64, mut query: DialQuery) {
+    fn swap_servers(&mut self) {
+        if let Some(other) = &mut self.other {
+            std::mem::swap(&mut self.server, other);
+        }
+    }
+
+    fn greet(&mut self, mut query: DialQuery) -> Greeting {
         let now = self.now();
         loop {
             let replies = self.server.call(&query.commands(now));
             if let NextQuery::Done(greeting) = query.on_result(now, Ok(replies)).unwrap() {
-                return self.machine.on_greeting(now, generation, greeting);
+                return greeting;
             }
         }
     }
@@ -191,7 +210,8 @@ impl Node {
         match query {
             GuardQuery::Run(_) => {
                 let query = self.machine.repeated_dial_query(now).unwrap();
-                return self.greet(generation, query);
+                let greeting = self.greet(query);
+                return self.machine.on_greeting(now, generation, greeting);
             }
             GuardQuery::ReadMark(_, mark) => mark.pack_read(&mut commands),
             GuardQuery::LeaveMark(_, mark) => mark.pack_leave(&mut commands),

@@ -10,6 +10,7 @@
 //! | is silent | by its [`Supervisor`], because it may be promoted behind a partition |
 
 use std::cmp::Reverse;
+use std::iter::repeat_n;
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
@@ -133,7 +134,7 @@ impl ReplicaHistory {
             let known = missing.iter().position(|it| it.address == listed.address);
             let mut replica = match known {
                 Some(index) => missing.remove(index),
-                None => Replica::new(listed),
+                None => Replica::new(Arc::clone(&listed.address)),
             };
 
             self.update(&mut replica, at, listed, list.offset);
@@ -148,6 +149,11 @@ impl ReplicaHistory {
             missing.retain(|it| it.progress != Progress::Loading);
             missing.iter_mut().for_each(Replica::on_missing);
             self.replicas.append(&mut missing);
+
+            // It may have dropped one before this client's first list.
+            let known = self.replicas.len() + list.syncing.len();
+            let dropped = list.in_cluster.saturating_sub(known);
+            self.replicas.extend(repeat_n(Replica::dropped(), dropped));
         }
 
         self.offset = list.offset;
@@ -432,15 +438,23 @@ enum Verdict {
 }
 
 impl Replica {
-    fn new(listed: &OnlineReplica) -> Self {
+    const fn new(address: Arc<str>) -> Self {
         Self {
-            address: Arc::clone(&listed.address),
+            address,
             progress: Progress::Unknown,
             heard_at: Instant::EPOCH,
             silence: Duration::ZERO,
             link: Link::Online,
             has_caught_up: false,
             is_ruled_out: false,
+        }
+    }
+
+    /// Makes a replica that the cluster lists, and its primary does not.
+    fn dropped() -> Self {
+        Self {
+            link: Link::Closed,
+            ..Self::new("(not connected to the primary)".into())
         }
     }
 

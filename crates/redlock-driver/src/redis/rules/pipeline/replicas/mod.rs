@@ -45,7 +45,7 @@ pub(super) fn waits_by_default<S>(entry: &Entry<S>) -> bool {
 }
 
 /// Returns whether this is the yes to a request that waits for the default confirmation.
-pub(super) fn is_executed_write<S>(ended: &EndedTry<S>) -> bool {
+pub(crate) fn is_executed_write<S>(ended: &EndedTry<S>) -> bool {
     let entry = ended.entry();
     let is_yes = matches!(ended.reply(), Ok(reply) if !is_refusal(&entry.request, reply));
     is_yes && waits_by_default(entry)

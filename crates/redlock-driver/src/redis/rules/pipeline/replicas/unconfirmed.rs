@@ -89,12 +89,14 @@ impl<S> UnconfirmedWrites<S> {
         }
     }
 
-    /// Takes out the writes that need no more confirmation, or cannot get it.
+    /// Takes out the writes that need no more confirmation, or cannot get it. With `holds_writes`,
+    /// those that need the current primary stay although no replica is left to confirm them.
     pub(crate) fn take_settled(
         &mut self,
         now: Instant,
         watch: &mut ReplicaWatch,
         findings: &Findings,
+        holds_writes: bool,
     ) -> Vec<SettledWrite<S>> {
         if let Some((written, reached)) = findings.offsets {
             self.on_offsets(written, reached);
@@ -106,7 +108,10 @@ impl<S> UnconfirmedWrites<S> {
             let waited = now.saturating_since(write.written_at);
             let has_reached = write.offset.is_some_and(|offset| self.reached >= offset);
 
-            let failure = if has_reached || !watch.is_unconfirmed(write.batch) {
+            let is_held = holds_writes && write.ended.entry().request.needs_current_primary();
+            let must_wait = is_held || watch.is_unconfirmed(write.batch);
+
+            let failure = if has_reached || !must_wait {
                 watch.on_settled(waited);
                 None
             } else if findings.failure.is_some() {

@@ -194,7 +194,7 @@ impl ReplicaWatch {
                 let addresses = self.history.late(&successors.addresses).join(" or ");
                 format!("no confirmation in time from replica {addresses}")
             }
-            State::Alone => "no confirmation in time".to_owned(),
+            State::Alone => "the primary has lost its replica".to_owned(),
         };
         Cause::described(CauseKind::NotReplicated, detail).with_problem(Problem::LateReplica)
     }

@@ -1,0 +1,211 @@
+//! The steps that lead a node with a plain URL from an old primary to the current one.
+
+use redlock_core::{Fault, Instant, Problem};
+
+use super::NodeMachine;
+use crate::redis::codec::Greeting;
+use crate::redis::rules::kind::NodeKind;
+use crate::redis::rules::outbox::{Notice, Output};
+use crate::redis::rules::pipeline::{EndedTry, Findings, QueryReply, Topics, is_executed_write};
+use crate::redis::rules::server::succession::{Found, may_be_replaced};
+use crate::request::{Request, Role};
+
+/// Looking for a successor.
+impl<S> NodeMachine<S> {
+    /// Returns whether only its address can lead the node to a promoted replica.
+    pub(super) const fn follows_address(&self) -> bool {
+        matches!(self.kind, NodeKind::Standalone) && self.connections.follows_replicas()
+    }
+
+    /// Returns whether a dial with this result must open further connections, and take the current
+    /// one of the primaries that they lead to.
+    pub(crate) fn must_compare(&self, greeting: &Greeting) -> bool {
+        self.follows_address() && may_be_replaced(greeting)
+    }
+
+    /// Takes the result of a dial. Returns whether the current connection stays in its place: the
+    /// dial was only a look and has found no other primary, or it has found an old one.
+    pub(crate) fn keeps_connection(&mut self, now: Instant, greeting: Option<&Greeting>) -> bool {
+        let Some(began) = self.dialer.running_since() else {
+            return false;
+        };
+        let is_old = self.age.is_old(now);
+        let is_only_look = self.succession.is_look_due(began) && !is_old;
+
+        let found = self.succession.compare(now, greeting);
+        let keeps = match found {
+            _ if !self.has_working_connection() || self.host.is_fallback() => false,
+            Found::Same | Found::Unknown => is_only_look,
+            Found::Predecessor => !self.host.must_leave(),
+            Found::Successor | Found::Other => false,
+        };
+        if !keeps && found != Found::Same {
+            return false;
+        }
+
+        if let Some(list) = greeting.and_then(|it| it.server.replication.as_ref())
+            && list.is_followed()
+        {
+            let is_confirming = false;
+            self.succession.on_list(now, list, is_confirming);
+        }
+        if keeps {
+            self.dialer.on_ended();
+        }
+        if keeps && is_old {
+            self.age.begin_lifetime(now, &self.host, &mut self.jitter);
+        }
+
+        self.on_looked(now, began);
+        keeps
+    }
+
+    /// Notes that a dial which `began` then has found no successor.
+    pub(super) fn on_looked(&mut self, now: Instant, began: Instant) {
+        self.succession.on_looked(began);
+        self.review_search(now);
+    }
+
+    /// Takes the server of a new connection. If it has replaced the last one, it may lack releases.
+    pub(super) fn on_new_primary(&mut self, now: Instant, generation: u64, greeting: &Greeting) {
+        let found = self.succession.compare(now, Some(greeting));
+        if found == Found::Same {
+            return;
+        }
+
+        let is_failover = found == Found::Successor;
+        self.succession.on_other_server(generation, is_failover);
+        if is_failover {
+            self.out.push(Output::Notice(Notice::Successor));
+            self.releases.repeat_recent(now);
+            self.send_pending_releases(now);
+        }
+    }
+
+    /// Takes the reply to a query on the connection of this generation.
+    pub(super) fn watch_primary(&mut self, now: Instant, generation: u64, reply: &QueryReply) {
+        if let Some(lineage) = &reply.server.lineage
+            && self.connections.is_current(generation)
+        {
+            self.succession.on_lineage(now, lineage);
+        }
+        if reply.confirming() > 0 {
+            self.succession.on_confirmed();
+        }
+        let Some(list) = &reply.server.replication else {
+            return;
+        };
+
+        let connection = self.connections.get_mut(generation);
+        let is_confirming = connection.is_some_and(|it| it.is_confirming());
+        self.succession.on_list(now, list, is_confirming);
+
+        if self.succession.is_replicated() {
+            self.releases.keep_recent();
+        }
+
+        // The writes in front of this query are judged next.
+        if self.succession.is_paused() {
+            self.connections.hold_writes(true);
+        }
+    }
+
+    /// Does what is due in the search for a successor, and after a release.
+    pub(super) fn expire_search(&mut self, now: Instant) {
+        self.succession.expire_pause(now);
+        self.review_search(now);
+
+        if self.succession.take_check(now)
+            && let Some(connection) = self.connections.current_mut()
+        {
+            connection.plan_query(Topics::REPLICATION);
+        }
+    }
+
+    /// Begins the look that is due in a pause, or lets the calls go on after its end.
+    pub(super) fn review_search(&mut self, now: Instant) {
+        if let Some(at) = self.succession.next_timeout(now) {
+            self.out.wake_at(at);
+        }
+
+        if self.succession.is_paused() {
+            if self.succession.is_look_due(now) && self.phase.is_up() && self.dialer.is_idle() {
+                self.dial_at(now, now);
+            }
+        } else if self.connections.holds_writes() {
+            self.end_pause(now);
+        }
+    }
+
+    fn end_pause(&mut self, now: Instant) {
+        self.connections.hold_writes(false);
+
+        let connections = self.connections.iter_mut();
+        let generations: Vec<_> = connections.map(|it| it.generation()).collect();
+        for generation in generations {
+            self.review_unconfirmed(now, generation, Findings::default());
+        }
+
+        if !self.is_guarded() {
+            self.wake_guarded_calls();
+        }
+    }
+}
+
+/// Requests.
+impl<S> NodeMachine<S> {
+    /// Fails the waiting acquires during a pause. Their calls begin again after it.
+    #[inline]
+    pub(super) fn refuse_during_pause(&mut self, now: Instant) {
+        if self.succession.is_paused() {
+            let cause = Problem::LostReplica.cause();
+            self.fail_waiting(now, &cause, Request::needs_open_server);
+        }
+    }
+
+    /// Notes the end of a release that the primary has replied to.
+    #[inline]
+    pub(super) fn on_released(&mut self, now: Instant) {
+        if let Some(check_at) = self.succession.on_release(now) {
+            self.out.wake_at(check_at);
+        }
+    }
+
+    /// Judges a write by whether the primary that has executed it is the current one. Returns `None`
+    /// if it is sent again to the successor.
+    pub(super) fn judge_by_primary(
+        &mut self,
+        now: Instant,
+        generation: u64,
+        ended: EndedTry<S>,
+    ) -> Option<EndedTry<S>> {
+        let is_replaced = self.succession.is_replaced(generation);
+        let may_be_replaced = is_replaced || self.succession.is_paused();
+        if !may_be_replaced || !is_executed_write(&ended) {
+            return Some(ended);
+        }
+
+        let request = &ended.entry().request;
+        let lost = Fault::Unknown(Problem::LostReplica.cause());
+        if request.needs_open_server() {
+            // The lease deletes its key, and its call begins again.
+            return Some(ended.replace(lost));
+        }
+        if !is_replaced || request.role == Role::Release {
+            return Some(ended);
+        }
+
+        // The successor may have got the write before its promotion, and only these can be executed twice.
+        let may_repeat = request.role == Role::Extend || request.description.stores_item;
+        if !may_repeat {
+            return Some(ended.replace(lost));
+        }
+
+        let mut entry = ended.replace(lost).retry_elsewhere();
+        entry.request.deadline = now.saturating_add(entry.reply_timeout);
+        entry.timeout = Some(entry.request.deadline);
+        self.out.wake_at(entry.request.deadline);
+        self.waiting.insert(entry);
+        None
+    }
+}

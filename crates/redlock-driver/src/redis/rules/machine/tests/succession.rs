@@ -1,0 +1,135 @@
+//! A primary that has lost its last replica grants nothing until the node has looked for a successor.
+
+use std::assert_matches;
+
+use super::*;
+use crate::redis::testing::{delete, extend, set};
+
+const PRIMARY: &str =
+    "master_replid:old master_replid2:000 repl_backlog_active:1 master_repl_offset:100";
+const REPLICA: &str = "slave0:ip=a,port=1,state=online,offset=90,lag=0";
+const PROMOTED: &str = "run_id:new master_replid:new master_replid2:old repl_backlog_active:1";
+
+/// Returns a node that has released a lease, and whose primary has then lost its replica.
+fn without_replica() -> Node {
+    let mut node = Node::new(&format!("{PRIMARY} {REPLICA}"));
+    node.call(set(1, 0)).unwrap();
+    node.call(delete(1, 0)).unwrap();
+
+    node.server.fields.remove("slave0");
+    node.server.replies.insert("WAIT", Value::Int(0));
+    node
+}
+
+fn requested_extension() -> Request {
+    Request {
+        is_requested_extension: true,
+        ..extend(2, 0)
+    }
+}
+
+#[track_caller]
+fn assert_begins_again(result: Result<Reply, Fault>) {
+    assert_matches!(result, Err(fault) if fault.cause().problem() == Problem::LostReplica);
+}
+
+#[test]
+fn acquires_wait_for_two_seconds_while_renewals_and_releases_go_on() {
+    let mut node = without_replica();
+    assert_begins_again(node.call(set(2, 0)));
+    let guard_end = node.send(Request::guard_end("lock".into(), node.now()));
+    let extension = node.send(requested_extension());
+
+    node.pass(1_990);
+    assert_begins_again(node.call(set(3, 0)));
+    assert_eq!(node.call(extend(4, 0)), Ok(Reply::Int(1)));
+    assert_eq!(node.call(delete(2, 0)), Ok(Reply::Int(1)));
+    assert_eq!([guard_end, extension].map(|it| node.result(it)), [None; 2]);
+
+    node.pass(10);
+    assert_eq!(node.result(guard_end), Some(&Ok(Reply::Ok)));
+    assert_eq!(node.result(extension), Some(&Ok(Reply::Int(1))));
+    assert_eq!(node.call(set(5, 0)), Ok(Reply::Ok));
+    assert_eq!(node.machine.connections().last_generation(), 1);
+}
+
+#[test]
+fn pause_ends_although_no_dial_succeeds() {
+    let mut node = without_replica();
+    node.server.refuses_dials = true;
+    assert_begins_again(node.call(set(2, 0)));
+
+    node.pass(2_000);
+    assert_eq!(node.call(set(3, 0)), Ok(Reply::Ok));
+}
+
+#[test]
+fn pause_ends_when_the_replica_is_back() {
+    let mut node = without_replica();
+    assert_begins_again(node.call(set(2, 0)));
+
+    node.server
+        .set("slave0:ip=a,port=1,state=wait_bgsave,offset=0,lag=0");
+    node.pass(1_000);
+    assert_eq!(node.call(set(3, 0)), Ok(Reply::Ok));
+}
+
+#[test]
+fn idle_node_looks_only_during_the_pause() {
+    let mut node = without_replica();
+    node.dials = 0;
+
+    node.pass(60_000);
+    assert_eq!(node.dials, 3);
+}
+
+#[test]
+fn successor_gets_the_last_release_and_the_extension_that_has_waited() {
+    let mut node = without_replica();
+    let extension = node.send(requested_extension());
+
+    node.other = Some(Node::new(PROMOTED).server);
+    node.pass(1_000);
+    assert_eq!(node.result(extension), Some(&Ok(Reply::Int(1))));
+    assert_eq!(node.notices, [Notice::Successor]);
+    assert_eq!(node.server.take_count("EVAL"), 2);
+
+    assert_eq!(node.call(set(3, 0)), Ok(Reply::Ok));
+}
+
+#[test]
+fn successor_gets_a_release_that_no_call_has_followed() {
+    let mut node = without_replica();
+    node.other = Some(Node::new(PROMOTED).server);
+
+    node.pass(1_000);
+    assert_eq!(node.server.fields["run_id"], "new");
+    assert_eq!(node.server.take_count("EVAL"), 1);
+}
+
+#[test]
+fn promoted_primary_is_not_left_for_the_old_one() {
+    let returned = "run_id:third master_replid:third master_replid2:000 uptime_in_seconds:3";
+    for old in [PRIMARY, returned] {
+        let mut node = Node::new(PROMOTED);
+        node.call(set(1, 0)).unwrap();
+
+        node.other = Some(Node::new(old).server);
+        node.pass(30_000);
+        node.call(extend(1, 0)).unwrap();
+        node.call(extend(1, 0)).unwrap();
+
+        assert_eq!(node.dials, 2, "{old}");
+        assert_eq!(node.server.fields["run_id"], "new", "{old}");
+    }
+}
+
+#[test]
+fn server_that_does_not_tell_its_predecessor_has_no_pause() {
+    let mut node = Node::new(&format!("master_repl_offset:100 {REPLICA}"));
+    node.call(set(1, 0)).unwrap();
+
+    node.server.fields.remove("slave0");
+    node.server.replies.insert("WAIT", Value::Int(0));
+    assert_eq!(node.call(set(2, 0)), Ok(Reply::Ok));
+}

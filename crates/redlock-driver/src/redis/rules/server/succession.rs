@@ -1,0 +1,250 @@
+//! Decides when the primary behind a plain URL may have been replaced, and the node must look for
+//! its successor.
+//!
+//! A replica that is promoted looks to its primary like one that has died. So after the loss of the
+//! last replica, the node *looks*: it dials again, because the address may lead to another primary
+//! by then. It grants nothing during a *pause*, in which the address has the time to follow.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock_core::Instant;
+
+use crate::redis::codec::{Greeting, Lineage, Replication, RunReply};
+
+/// What a node knows of the replicas and the predecessor of its primary.
+#[derive(Default)]
+pub(crate) struct Succession {
+    /// The primary of the current connection, and when it has reported this.
+    primary: Option<(Lineage, Instant)>,
+    has_replica: bool,
+    search: Option<Search>,
+    /// When to ask whether the replica is still there, because it may lack a release.
+    check_at: Option<Instant>,
+    /// The connections before this generation lead to a primary that is replaced.
+    current_from: u64,
+}
+
+/// The looks after one loss of the last replica.
+struct Search {
+    lost_at: Instant,
+    next_look: Instant,
+    /// Set during the pause, which ends with the first look that begins at this time or later.
+    last_look_of_pause: Option<Instant>,
+}
+
+/// What a dial has found, compared with the primary of the current connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Found {
+    Same,
+    /// A primary that the current one has replaced.
+    Predecessor,
+    /// A primary that has replaced the current one.
+    Successor,
+    /// Another primary, to which the address has been moved.
+    Other,
+    /// No primary, or one that does not tell where it comes from.
+    Unknown,
+}
+
+/// Questions.
+impl Succession {
+    /// Returns whether new grants wait for a look.
+    #[inline]
+    pub(crate) fn is_paused(&self) -> bool {
+        self.end_of_pause().is_some()
+    }
+
+    /// Returns whether the replies on this connection are those of a replaced primary.
+    #[inline]
+    pub(crate) const fn is_replaced(&self, generation: u64) -> bool {
+        generation < self.current_from
+    }
+
+    #[inline]
+    pub(crate) fn is_look_due(&self, now: Instant) -> bool {
+        self.search.as_ref().is_some_and(|it| now >= it.next_look)
+    }
+
+    /// Returns whether the primary has a replica, or has had one.
+    pub(crate) fn is_replicated(&self) -> bool {
+        let has_backlog = self.primary.as_ref().is_some_and(|it| it.0.has_backlog());
+        self.has_replica || self.search.is_some() || has_backlog
+    }
+
+    /// Returns when a look of the pause, its end or a check of the replica is due. Later looks wait
+    /// for a request, so that an idle node dials no more.
+    pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        let next_look = match &self.search {
+            Some(search) if self.is_paused() && now < search.next_look => Some(search.next_look),
+            Some(_) | None => None,
+        };
+        [next_look, self.end_of_pause(), self.check_at]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// Returns when the pause ends even if its last look has not.
+    #[inline]
+    fn end_of_pause(&self) -> Option<Instant> {
+        let last_look = self.search.as_ref()?.last_look_of_pause?;
+        Some(last_look.saturating_add(MAX_LOOK_TIME))
+    }
+
+    /// Compares the server of a new connection with the current primary.
+    pub(crate) fn compare(&self, now: Instant, greeting: Option<&Greeting>) -> Found {
+        let found = greeting.and_then(|it| it.server.lineage.as_ref());
+        let (Some((current, reported_at)), Some(found)) = (&self.primary, found) else {
+            return Found::Unknown;
+        };
+        let current = current.after(now.saturating_since(*reported_at));
+
+        // Without the sign of a failover, a younger server is one to which the user has moved.
+        let may_have_returned = current.was_promoted() && greeting.is_some_and(may_be_replaced);
+        let is_young_rival = may_have_returned && found.is_young() && current.replaces(found);
+
+        if found.id() == current.id() {
+            Found::Same
+        } else if current.succeeds(found) || is_young_rival {
+            Found::Predecessor
+        } else if found.was_promoted() {
+            Found::Successor
+        } else {
+            Found::Other
+        }
+    }
+}
+
+/// Inputs.
+impl Succession {
+    /// Notes that the connection of this generation leads to another server than the earlier ones.
+    /// If `is_failover`, their replies count no more.
+    pub(crate) fn on_other_server(&mut self, generation: u64, is_failover: bool) {
+        let current_from = if is_failover || self.is_paused() {
+            generation
+        } else {
+            self.current_from
+        };
+
+        *self = Self {
+            current_from,
+            ..Self::default()
+        };
+    }
+
+    /// Takes what the server of the current connection says about its predecessor.
+    pub(crate) fn on_lineage(&mut self, now: Instant, lineage: &Lineage) {
+        let is_same = self.id() == Some(lineage.id());
+        if !is_same {
+            self.has_replica = false;
+            self.search = None;
+        }
+        self.primary = Some((lineage.clone(), now));
+    }
+
+    /// Takes a list of replicas. `is_confirming` says that writes still wait for one of them.
+    pub(crate) fn on_list(&mut self, now: Instant, list: &Replication, is_confirming: bool) {
+        if list.id.is_none() || list.id.as_ref() != self.id() {
+            return;
+        }
+        self.check_at = None;
+
+        if is_confirming || list.is_followed() {
+            self.has_replica = true;
+            self.search = None;
+        } else if self.has_replica {
+            self.has_replica = false;
+
+            // Writes have waited longer than a pause for a replica that is online and silent.
+            let is_silent = list.online.iter().any(|it| !it.is_backup());
+            let pause = if is_silent { Duration::ZERO } else { PAUSE };
+            self.search = Some(Search {
+                lost_at: now,
+                next_look: now,
+                last_look_of_pause: Some(now.saturating_add(pause)),
+            });
+        }
+    }
+
+    /// Notes that a replica has confirmed a write, and so has all earlier releases.
+    pub(crate) const fn on_confirmed(&mut self) {
+        self.check_at = None;
+    }
+
+    /// Notes a release. No `WAIT` follows it, so an idle node would not learn that the replica has
+    /// been promoted without it. Returns when to ask for that.
+    #[inline]
+    pub(crate) fn on_release(&mut self, now: Instant) -> Option<Instant> {
+        if !self.has_replica {
+            return None;
+        }
+        Some(*self.check_at.get_or_insert(now.saturating_add(CHECK_DELAY)))
+    }
+
+    /// Returns whether the node must ask for the replicas after a release.
+    pub(crate) fn take_check(&mut self, now: Instant) -> bool {
+        self.check_at.take_if(|at| now >= *at).is_some()
+    }
+
+    /// Notes that a dial which `began` then has found no successor.
+    pub(crate) fn on_looked(&mut self, began: Instant) {
+        let Some(search) = self.search.as_mut().filter(|it| began >= it.next_look) else {
+            return;
+        };
+        search.last_look_of_pause.take_if(|last| began >= *last);
+
+        let since_loss = began.saturating_since(search.lost_at);
+        if let Some(last) = search.last_look_of_pause {
+            search.next_look = last.min(began.saturating_add(LOOK_INTERVAL));
+        } else if since_loss < SEARCH_TIME {
+            search.next_look = began.saturating_add(since_loss.max(LOOK_INTERVAL));
+        } else {
+            self.search = None;
+        }
+    }
+
+    /// Ends a pause whose last look is late.
+    pub(crate) fn expire_pause(&mut self, now: Instant) {
+        if self.end_of_pause().is_some_and(|end| now >= end)
+            && let Some(search) = &mut self.search
+        {
+            search.last_look_of_pause = None;
+        }
+    }
+
+    fn id(&self) -> Option<&Arc<str>> {
+        self.primary.as_ref().map(|(lineage, _)| lineage.id())
+    }
+}
+
+/// Returns whether the primary that a dial has found may have a successor at the same address: no
+/// replica follows it, and it may have had one.
+pub(crate) fn may_be_replaced(greeting: &Greeting) -> bool {
+    let (Some(lineage), Some(list)) = (&greeting.server.lineage, &greeting.server.replication)
+    else {
+        return false;
+    };
+
+    // A restart without a snapshot leaves no trace of replicas. Only a client that has found no
+    // other primary leaves the mark of the restart guard.
+    let is_unmarked = matches!(&greeting.run, RunReply::Known(report, _) if !report.is_marked);
+    let may_have_returned = is_unmarked && lineage.is_young();
+
+    !list.is_followed() && (lineage.has_backlog() || may_have_returned)
+}
+
+/// The health check of a load balancer needs about this long to accept a promoted replica.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// The time between two looks of a pause. After the pause it doubles with each look.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long calls wait for the last look of a pause.
+const MAX_LOOK_TIME: Duration = Duration::from_millis(500);
+
+/// After this time, the replacement of old connections is soon enough.
+const SEARCH_TIME: Duration = Duration::from_secs(15);
+
+/// Under traffic, a replica confirms a later write within this time, and no check is needed.
+const CHECK_DELAY: Duration = Duration::from_millis(900);

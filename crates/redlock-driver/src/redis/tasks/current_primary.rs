@@ -1,0 +1,48 @@
+//! Finds the current one of the primaries behind one address.
+
+use std::time::Duration;
+
+use redlock_core::Instant;
+
+use crate::redis::codec::Lineage;
+use crate::redis::connect::{Purpose, Server, query_at_once, query_info};
+use crate::redis::socket::Connect;
+
+/// Opens further connections to a host. Returns the one whose primary replaces `first` and those of
+/// the others, if there is one by `deadline`.
+pub(super) async fn find_successor<R: Connect>(
+    runtime: &R,
+    host: &Server,
+    first: &Lineage,
+    deadline: Instant,
+) -> Option<R::Connection> {
+    let query = |attempt| async move {
+        let connected = host.connect(runtime, &attempt, Purpose::Requests).await;
+        let connection = connected.ok()?;
+
+        let server = query_info(&connection).await.ok()?;
+        Some((connection, server.lineage?))
+    };
+    let primaries = query_at_once(runtime, host, FURTHER_CONNECTIONS, deadline, query).await;
+
+    let mut current: Option<(R::Connection, Lineage)> = None;
+    for (connection, lineage) in primaries {
+        let best = current.as_ref().map_or(first, |(_, best)| best);
+        if lineage.replaces(best) {
+            current = Some((connection, lineage));
+        }
+    }
+    current.map(|(connection, _)| connection)
+}
+
+/// Returns how long the further connections may take, if the first one `took` so long. A load
+/// balancer may let those to a dead server hang.
+pub(super) fn time_limit(took: Duration) -> Duration {
+    took.saturating_mul(2).max(MIN_TIME)
+}
+
+/// A load balancer that takes its servers in turn leads these to three of them. With seven, jobs
+/// that start together exceed a `maxclients` of 100.
+const FURTHER_CONNECTIONS: usize = 3;
+
+const MIN_TIME: Duration = Duration::from_millis(250);
