@@ -25,6 +25,11 @@ impl Node {
         self.sentinels()?.down_after()
     }
 
+    /// Returns whether it has the URL of a server, and not of sentinels or a cluster.
+    pub(crate) fn has_plain_url(&self) -> bool {
+        matches!(self.usable_endpoint(), Some(Endpoint::Server(_)))
+    }
+
     /// Returns its sentinels. In a forked child it returns `None`, because their locks may be held
     /// for ever.
     fn sentinels(&self) -> Option<&Sentinels> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use redlock_core::{Cause, Party};
 
-use crate::redis::codec::{InfoFields, RUN_ID, Replication, ServerState, UPTIME};
+use crate::redis::codec::{InfoFields, ListSource, RUN_ID, Replication, ServerState, UPTIME};
 
 /// What is known of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +29,8 @@ pub struct NodeFacts {
     pub(crate) down_after: Option<Duration>,
     /// Whether the node can wait for replicas, as one with connections of the user cannot.
     pub(crate) can_await_replicas: bool,
+    /// Whether the node has the URL of a server, and not of sentinels or a cluster.
+    pub(super) has_plain_url: bool,
 }
 
 /// The name of a server, and its facts or why there are none.
@@ -76,6 +78,7 @@ impl NodeFacts {
             shards,
             down_after: None,
             can_await_replicas: true,
+            has_plain_url: false,
         }
     }
 
@@ -102,6 +105,7 @@ impl NodeFacts {
             min_ttl: Duration::ZERO,
             shards: Vec::new(),
             can_await_replicas: true,
+            has_plain_url: false,
             down_after: None,
         }
     }
@@ -154,6 +158,10 @@ pub struct ServerFacts {
     /// Whether leases take it for a server that can evict keys, as they do if it hides its limit.
     pub(super) can_evict: bool,
     pub(super) is_sentinel: bool,
+    /// Whether sentinels are connected to it.
+    pub(super) is_monitored: bool,
+    /// Whether its `INFO` says nothing of replicas.
+    pub(super) hides_replicas: bool,
     /// The slots of a cluster that it is migrating or importing.
     pub(super) open_slots: Vec<u16>,
     /// The addresses of its replicas that do not get its writes at once.
@@ -218,6 +226,7 @@ impl ServerFacts {
                 _ => Role::Primary,
             },
             replicas: info.number("connected_slaves"),
+            hides_replicas: replication.is_some_and(|it| it.source == ListSource::Hidden),
             replicas_behind: replication.map(replicas_behind).unwrap_or_default(),
             active_replication: field("role") == Some("active-replica"),
             uptime: run.and_then(|run| run.uptime).unwrap_or_default(),

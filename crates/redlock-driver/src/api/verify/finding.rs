@@ -224,6 +224,14 @@ pub enum FindingKind {
     /// only with the permission for `ACL DRYRUN`.
     #[non_exhaustive]
     DropsTransactions,
+    /// Sentinels monitor the server, and the URL names none of them. So the client learns of a
+    /// failover only from the address, and a network partition can give two holders.
+    #[non_exhaustive]
+    UnusedSentinels,
+    /// The server has replicas, and the client has only its address. If a network partition leaves
+    /// the client with the old primary of a failover, there can be two holders.
+    #[non_exhaustive]
+    FailoverByAddress,
 }
 
 impl FindingKind {
@@ -264,6 +272,8 @@ impl FindingKind {
             Self::SeveralServers { .. } => "several-servers",
             Self::SplitSentinels { .. } => "split-sentinels",
             Self::DropsTransactions => "drops-transactions",
+            Self::UnusedSentinels => "unused-sentinels",
+            Self::FailoverByAddress => "failover-by-address",
         }
     }
 }

@@ -84,6 +84,7 @@ impl<R: Runtime> Manager<R> {
     /// - slots of a cluster that are being moved
     /// - sentinels that cannot be asked, replicas that are not in sync, and failovers that take
     ///   longer than a lease lasts
+    /// - a plain URL of a server that has replicas, or that sentinels monitor
     /// - clocks that differ
     /// - servers that were started less than a ttl ago
     /// - connections that take longer than the operation timeout, with the time of each slow step:
@@ -100,7 +101,8 @@ impl<R: Runtime> Manager<R> {
     /// [`verify_with`](Self::verify_with) chooses the key.
     ///
     /// The Redis user needs the permission for `INFO`. Without the permissions for `TIME`,
-    /// `CONFIG GET`, `ACL DRYRUN` and, on a cluster, `CLUSTER NODES`, fewer problems are found.
+    /// `CONFIG GET`, `ACL DRYRUN`, `PUBSUB NUMSUB` and, on a cluster, `CLUSTER NODES`, fewer problems
+    /// are found.
     ///
     /// # Errors
     /// - [`Error::FencingUnsupported`] for `fencing_by_clock` on etcd.
@@ -248,6 +250,7 @@ async fn query_node<R: Runtime>(
     let name = Arc::clone(node.name());
     let mut facts = NodeFacts::new(name, servers, check, node.abilities().min_ttl);
     facts.can_await_replicas = node.abilities().accepts_replicas;
+    facts.has_plain_url = node.has_plain_url();
     (facts, finding)
 }
 

@@ -35,7 +35,13 @@ pub(crate) async fn query(
     }
 
     read_clock(connection, &clock, &mut facts).await;
-    read_settings(connection, &mut facts).await;
+    let sentinels = is_monitored(connection);
+    let ((), is_monitored) = join(read_settings(connection, &mut facts), sentinels).await;
+    facts.is_monitored = is_monitored;
+
+    if facts.hides_replicas {
+        facts.replicas = ask(connection, wait_for_none()).await.unwrap_or_default();
+    }
     if facts.replicas > 0 {
         read_failover_times(connection, &mut facts).await;
         facts.wait_refusal = wait_refusal(connection).await;
@@ -50,14 +56,27 @@ pub(crate) async fn query(
     Ok(facts)
 }
 
-/// Returns the error of a `WAIT` for no replica, which does not block.
+/// Returns a `WAIT` for no replica, which does not block. Its reply counts those that are in sync.
+fn wait_for_none() -> Cmd {
+    cmd("WAIT").arg(0).arg(1).to_owned()
+}
+
+/// Returns why the server refuses `WAIT`.
 async fn wait_refusal(connection: &impl Connection) -> Option<Cause> {
-    let wait = cmd("WAIT").arg(0).arg(1).to_owned();
-    let reply = match connection.call(wait).await {
+    let reply = match connection.call(wait_for_none()).await {
         Ok(value) => codec::reply(value),
         Err(error) => codec::error_reply(&error).ok()?,
     };
     Support::of_wait(&reply).refusal().cloned()
+}
+
+/// Returns whether sentinels monitor the server. Each subscribes to one channel there.
+async fn is_monitored(connection: &impl Connection) -> bool {
+    let mut question = cmd("PUBSUB");
+    question.arg("NUMSUB").arg("__sentinel__:hello");
+
+    let subscribers = ask::<BTreeMap<String, u64>>(connection, question).await;
+    subscribers.is_some_and(|it| it.values().any(|count| *count > 0))
 }
 
 /// Returns whether the server says that the user `default` may not set `key`. `ACL GETUSER` would

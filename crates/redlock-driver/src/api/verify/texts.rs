@@ -88,6 +88,12 @@ impl FindingKind {
                  docs/operations.md#if-the-user-default-is-restricted"
                     .to_owned()
             }
+            Self::UnusedSentinels => {
+                "name the sentinels in the URL: redis+sentinel://HOST:26379,HOST:26379,HOST:26379/NAME".to_owned()
+            }
+            Self::FailoverByAddress => {
+                "if that matters, use fencing tokens or a Sentinel URL: see docs/choosing.md#behind-one-address".to_owned()
+            }
             Self::MayLoseFencing => {
                 "tokens still increase if the clients' clocks agree, unless fencing_by_clock or --fence-by-clock is \
                  turned off: see docs/fencing.md#what-must-the-nodes-do"
@@ -229,6 +235,13 @@ impl fmt::Display for FindingKind {
             Self::DropsTransactions => f.write_str(
                 "may drop transactions of all programs when it restarts, and so lose fenced leases: this version \
                  loads its AOF as the user default, which may not write the keys of this check",
+            ),
+            Self::UnusedSentinels => {
+                f.write_str("is monitored by sentinels, which this URL does not ask. So a failover can give two holders")
+            }
+            Self::FailoverByAddress => f.write_str(
+                "has replicas behind a plain URL. A failover can give two holders if a network partition leaves a client \
+                 with the old primary, or the address leads only there for more than 2 s or when a program starts",
             ),
             Self::MayLoseFencing => f.write_str("may lose fencing counters"),
             Self::RestartGuardUnsupported { field } => {

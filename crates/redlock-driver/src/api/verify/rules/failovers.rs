@@ -7,7 +7,8 @@ use redlock_core::Config;
 use crate::api::verify::facts::NodeFacts;
 use crate::api::verify::finding::{Finding, FindingKind, Severity};
 
-/// Warns of replicas that lack locks, and of failovers that take longer than a lease lasts.
+/// Warns of replicas that lack locks, and of failovers that a client can miss or that take longer
+/// than a lease lasts.
 pub(super) fn check(node: &NodeFacts, config: &Config, findings: &mut Vec<Finding>) {
     let ttl = config.ttl().as_duration();
     // An outage may begin just before a renewal, when two thirds of the ttl are left.
@@ -21,6 +22,17 @@ pub(super) fn check(node: &NodeFacts, config: &Config, findings: &mut Vec<Findin
 
     for (name, server) in node.servers() {
         let mut warn = |kind| findings.push(Finding::at(name, Severity::Warning, kind));
+
+        if node.has_plain_url && server.is_monitored {
+            warn(FindingKind::UnusedSentinels);
+        }
+
+        // With `replicas` set, a primary without them grants nothing. Other findings name a server
+        // whose replicas confirm nothing.
+        let goes_on_alone = config.follows_replicas() && server.wait_refusal.is_none();
+        if node.has_plain_url && server.replicas > 0 && goes_on_alone {
+            warn(FindingKind::FailoverByAddress);
+        }
 
         if relies_on_replicas && !server.replicas_behind.is_empty() {
             warn(FindingKind::ReplicaNotInSync {
@@ -77,6 +89,31 @@ mod tests {
         let mut findings = Vec::new();
         check(&node, &config, &mut findings);
         findings.iter().map(|finding| finding.kind.name()).collect()
+    }
+
+    #[test]
+    fn plain_url_matters_with_sentinels_or_with_replicas_that_may_be_left_out() {
+        let found = |has_plain_url, is_monitored, replicas, config: &Config| {
+            let server = ServerFacts {
+                is_monitored,
+                replicas,
+                ..ServerFacts::default()
+            };
+            let mut node = NodeFacts::of_server("a", Ok(Some(server)));
+            node.has_plain_url = has_plain_url;
+
+            let mut findings = Vec::new();
+            check(&node, config, &mut findings);
+            findings.iter().map(|it| it.kind.name()).collect::<Vec<_>>()
+        };
+        let default = Config::builder().build().unwrap();
+        let strict = Config::builder().replicas(1).build().unwrap();
+
+        assert_eq!(found(true, true, 0, &default), ["unused-sentinels"]);
+        assert_eq!(found(true, false, 1, &default), ["failover-by-address"]);
+        assert!(found(true, false, 0, &default).is_empty());
+        assert!(found(true, false, 1, &strict).is_empty());
+        assert!(found(false, true, 1, &default).is_empty());
     }
 
     #[test]

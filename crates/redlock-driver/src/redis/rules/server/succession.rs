@@ -179,7 +179,9 @@ impl Succession {
         if !self.has_replica {
             return None;
         }
-        Some(*self.check_at.get_or_insert(now.saturating_add(CHECK_DELAY)))
+
+        let check_at = now.saturating_add(CHECK_DELAY);
+        Some(*self.check_at.get_or_insert(check_at))
     }
 
     /// Returns whether the node must ask for the replicas after a release.
