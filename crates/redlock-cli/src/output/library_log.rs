@@ -39,7 +39,8 @@ impl Subscriber for LogPrinter {
         *metadata.level() <= Level::WARN
     }
 
-    /// Prints an event as `node: message: cause`, in whichever order its fields come.
+    /// Prints an event as `node: message: cause`, in whichever order its fields come. The replicas
+    /// that it names take the place of a cause.
     fn event(&self, event: &Event<'_>) {
         let mut node = String::new();
         let mut message = String::new();
@@ -48,7 +49,7 @@ impl Subscriber for LogPrinter {
             &mut |field: &Field, value: &dyn fmt::Debug| match field.name() {
                 "node" => node = format!("{value:?}: "),
                 "message" => message = format!("{value:?}"),
-                "cause" | "error" => cause = format!(": {value:?}"),
+                "cause" | "error" | "replicas" => cause = format!(": {value:?}"),
                 _ => {}
             },
         );
