@@ -91,6 +91,12 @@ impl InstanceFields {
         has_replied.then_some(since_pong)
     }
 
+    /// Returns whether it has replied to one of the last `PING`s, which come each second.
+    fn is_just_heard(&self) -> bool {
+        let silence = self.time_since_pong();
+        silence.is_some_and(|it| it <= Duration::from_secs(3))
+    }
+
     /// Ignores the flag `disconnected`, because a replica has that right after its promotion.
     fn contact(&self) -> Contact {
         if self.duration("last-ok-ping-reply") > MAX_SILENCE {
@@ -201,6 +207,7 @@ pub(super) fn announced_replicas(
                 .unwrap_or(DEFAULT_PRIORITY),
             contact: instance.contact(),
             link: instance.link(primary),
+            is_heard_with_primary: instance.is_just_heard() && actual_primary.is_just_heard(),
         });
     }
     replicas
@@ -218,6 +225,7 @@ pub(super) fn unannounced_replicas(count: usize, cache: &[CachedInfo]) -> Vec<Li
         name: format!("{number} with replica-announced no").into(),
         run_id: None,
         priority: DEFAULT_PRIORITY,
+        is_heard_with_primary: false,
         // `Silent` also stands for the priority 0: both rule out a replica in the same way.
         contact: if number <= promotable {
             Contact::Replies

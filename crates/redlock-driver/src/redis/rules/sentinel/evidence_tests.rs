@@ -53,6 +53,7 @@ fn update(rule: &mut ReplicaRule, replying: usize, asked_at: u64, link: Link) ->
         priority: 100,
         contact: Contact::Replies,
         link,
+        is_heard_with_primary: true,
     };
     let list = SentinelList {
         asked_at: at(asked_at),

@@ -243,4 +243,8 @@ impl PromotionOrder for KnownReplicas {
     fn are_all_first(&self) -> bool {
         matches!(self, Self::Listed(candidates) if candidates.are_all_first())
     }
+
+    fn hears_with_primary(&self, address: &Arc<str>) -> bool {
+        matches!(self, Self::Listed(candidates) if candidates.is_heard_with_primary(address))
+    }
 }

@@ -297,6 +297,7 @@ impl Knows {
             priority: 100,
             contact: Contact::Silent,
             link: Link::Unknown,
+            is_heard_with_primary: true,
         };
         let report = SentinelReport {
             sentinels: peers.len() + 1,
@@ -915,6 +916,7 @@ fn healthy_replica() -> ListedReplica {
         priority: 100,
         contact: Contact::Replies,
         link: Link::Unknown,
+        is_heard_with_primary: true,
     }
 }
 

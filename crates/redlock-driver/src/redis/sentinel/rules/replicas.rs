@@ -92,6 +92,7 @@ impl ReplicaRule {
             let non_grant_votes = reports.votes(&names, WriteKind::NonGrant);
             let candidate = CandidateReplica {
                 confirms_with_priority_0: reports.confirms_with_priority_0(&names),
+                is_heard_with_primary: reports.is_heard_with_primary(&names),
                 priority: reports.priority(&names),
                 names,
                 grants: reports.count(&grant_votes),
@@ -228,6 +229,15 @@ impl Reports<'_> {
         replicas
             .filter(|replica| names.contains(&replica.name))
             .any(|replica| replica.confirms_with_priority_0(|it| self.is_other_server(it)))
+    }
+
+    /// Returns whether a majority of the sentinels hears the replica with these names, and the primary.
+    fn is_heard_with_primary(&self, names: &[Arc<str>]) -> bool {
+        let hears_both = |list: &&SentinelList<'_>| {
+            let mut replicas = list.replicas.iter();
+            replicas.any(|it| it.is_heard_with_primary && names.contains(&it.name))
+        };
+        self.current.iter().filter(hears_both).count() >= self.electorate.majority()
     }
 
     /// Returns the priority of the replica with these names in the latest list that has it.

@@ -10,7 +10,6 @@
 //! | is silent | by its [`Supervisor`], because it may be promoted behind a partition |
 
 use std::cmp::Reverse;
-use std::iter::repeat_n;
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,6 +88,10 @@ pub(crate) trait PromotionOrder {
 
     /// Returns whether each replica could be the first.
     fn are_all_first(&self) -> bool;
+
+    /// Returns whether a majority of the sentinels hears both this replica and the primary, which
+    /// is then not cut off.
+    fn hears_with_primary(&self, address: &Arc<str>) -> bool;
 }
 
 /// The members of a cluster that the client must try to reach, before a replica is ruled out.
@@ -149,12 +152,12 @@ impl ReplicaHistory {
             missing.retain(|it| it.progress != Progress::Loading);
             missing.iter_mut().for_each(Replica::on_missing);
             self.replicas.append(&mut missing);
-
-            // It may have dropped one before this client's first list.
-            let known = self.replicas.len() + list.syncing.len();
-            let dropped = list.in_cluster.saturating_sub(known);
-            self.replicas.extend(repeat_n(Replica::dropped(), dropped));
         }
+
+        // A replica of the cluster may have been cut off before this client's first list.
+        let known = self.replicas.len() + list.syncing.len();
+        let unseen = (known + 1..=list.in_cluster).map(Replica::unseen);
+        self.replicas.extend(unseen);
 
         self.offset = list.offset;
         self.listed_at = at;
@@ -210,6 +213,7 @@ impl ReplicaHistory {
         for (index, replica) in self.replicas.iter_mut().enumerate() {
             replica.has_caught_up = index < count;
             if replica.has_caught_up {
+                replica.link = Link::Online;
                 replica.is_ruled_out = false;
             }
         }
@@ -298,7 +302,17 @@ impl ReplicaHistory {
         let has_waited = !replica.has_caught_up && now.saturating_since(since) >= patience;
         // The server's number may be almost one second too high.
         let is_overdue = has_waited || replica.silence > PATIENCE;
-        let may_be_cut_off = !answers && replica.progress != Progress::Loading;
+
+        // Its last acknowledgements before a partition may arrive after the write.
+        let is_heard_late = replica.heard_at >= since.saturating_add(PATIENCE_BESIDE_PROMPT);
+        let may_be_cut_off = match (replica.progress, supervisor) {
+            (Progress::Loading, _) => false,
+            // Without offsets, a replica that lags looks like a silent one.
+            (Progress::Unknown, Supervisor::Sentinels(order)) => {
+                !order.hears_with_primary(&replica.address)
+            }
+            _ => !(answers && is_heard_late),
+        };
 
         match supervisor {
             Supervisor::Cluster(contact) if replica.link == Link::Closed => {
@@ -307,7 +321,6 @@ impl ReplicaHistory {
             _ if !is_overdue => Verdict::Wait,
             Supervisor::Sentinels(_) if may_be_cut_off => Verdict::Wait,
             Supervisor::Cluster(contact) if may_be_cut_off => {
-                // Without offsets, a replica that lags looks like a silent one.
                 let query = match replica.progress {
                     Progress::Unknown => ContactQuery::Primaries,
                     _ => ContactQuery::PrimariesAndReplicas,
@@ -450,11 +463,11 @@ impl Replica {
         }
     }
 
-    /// Makes a replica that the cluster lists, and its primary does not.
-    fn dropped() -> Self {
+    /// Makes the replica with this number that the cluster lists, and its primary has not shown.
+    fn unseen(number: usize) -> Self {
         Self {
             link: Link::Closed,
-            ..Self::new("(not connected to the primary)".into())
+            ..Self::new(OnlineReplica::unlisted_name(number))
         }
     }
 

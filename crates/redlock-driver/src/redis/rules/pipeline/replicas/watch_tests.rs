@@ -29,6 +29,10 @@ impl PromotionOrder for Priorities {
     fn are_all_first(&self) -> bool {
         false
     }
+
+    fn hears_with_primary(&self, address: &Arc<str>) -> bool {
+        &**address == "first:1"
+    }
 }
 
 /// Makes a list from the address, the offset and the seconds of silence of each replica.
@@ -253,6 +257,53 @@ fn all_replicas_of_a_shard_confirm_unless_the_client_finds_one_down() {
     assert_eq!(write(11_200, cluster(11_000, Some(2))), (false, query));
 
     assert_eq!(write(12_000, cluster(11_000, Some(1))), (true, None));
+}
+
+#[test]
+fn acknowledgement_that_was_under_way_at_a_partition_rules_out_no_replica() {
+    let mut connection = Connection::new(list(&[("a:1", 80, 0), ("b:1", 80, 0)]), CUT_OFF);
+
+    // The far replica is last heard 0.6 s after the first write.
+    for (millis, offset, silence) in [(0, 80, 0), (500, 85, 0), (600, 90, 0), (1_100, 90, 1)] {
+        let replicas = list(&[("a:1", 100, 0), ("b:1", offset, silence)]);
+        connection.write(10_000 + millis, Reply::Int(1), replicas, CUT_OFF);
+        assert!(!connection.counts(), "{millis}");
+    }
+}
+
+#[test]
+fn new_client_of_a_shard_awaits_the_replicas_that_only_the_cluster_lists() {
+    let counted = Replication::counted(1, ListSource::PartlyCounted);
+    for mut shown in [counted, list(&[("a:1", 90, 0)])] {
+        shown.in_cluster = 2;
+        let connection = Connection::new(shown, CUT_OFF);
+
+        let query = connection.watch.query_for_deferred(true).unwrap();
+        assert_eq!(query.wait().map(|wait| wait.replicas), Some(2));
+    }
+}
+
+#[test]
+fn replica_without_an_offset_is_ruled_out_only_if_sentinels_hear_it_and_the_primary() {
+    for (address, is_ruled_out) in [("first:1", true), ("second:1", false)] {
+        let no_offsets = || Replication {
+            offset: None,
+            online: vec![OnlineReplica {
+                address: address.into(),
+                offset: 0,
+                silence: None,
+            }],
+            ..list(&[])
+        };
+        let mut connection = Connection::new(no_offsets(), SENTINELS);
+
+        for millis in [10_000, 16_999] {
+            connection.write(millis, Reply::Int(0), no_offsets(), SENTINELS);
+            assert!(!connection.counts(), "{address}, {millis}");
+        }
+        connection.write(17_000, Reply::Int(0), no_offsets(), SENTINELS);
+        assert_eq!(connection.counts(), is_ruled_out, "{address}");
+    }
 }
 
 #[test]

@@ -20,6 +20,8 @@ pub(super) struct CandidateReplica {
     pub(super) non_grants: LeftOut,
     /// It has the priority 0 and is in sync, so it also confirms writes of which it is left out.
     pub(super) confirms_with_priority_0: bool,
+    /// A majority of the sentinels has just heard both this replica and the primary.
+    pub(super) is_heard_with_primary: bool,
 }
 
 /// Whether a replica is left out of one kind of writes.
@@ -161,6 +163,12 @@ impl Candidates {
         first.is_some() && self.0.iter().all(|it| it.rank() == first)
     }
 
+    /// Returns whether a majority of the sentinels has just heard both this replica and the primary.
+    pub(crate) fn is_heard_with_primary(&self, address: &Arc<str>) -> bool {
+        self.find(address)
+            .is_some_and(|it| it.is_heard_with_primary)
+    }
+
     fn find(&self, address: &Arc<str>) -> Option<&CandidateReplica> {
         self.0.iter().find(|it| it.names.contains(address))
     }
@@ -231,6 +239,7 @@ mod tests {
             grants: left_out,
             non_grants: left_out,
             confirms_with_priority_0: false,
+            is_heard_with_primary: true,
         }
     }
 

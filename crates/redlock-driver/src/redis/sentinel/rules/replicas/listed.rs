@@ -19,6 +19,8 @@ pub(crate) struct ListedReplica {
     pub(crate) priority: u32,
     pub(crate) contact: Contact,
     pub(crate) link: Link,
+    /// Both it and the primary have just replied to the sentinel.
+    pub(crate) is_heard_with_primary: bool,
 }
 
 /// Whether a sentinel reaches a replica.

@@ -93,6 +93,7 @@ fn in_sync(name: &str) -> ListedReplica {
         priority: 100,
         contact: Contact::Replies,
         link: following("primary:1", false),
+        is_heard_with_primary: true,
     }
 }
 
