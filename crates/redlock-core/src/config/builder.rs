@@ -184,8 +184,9 @@ impl ConfigBuilder {
     /// (`WAIT`). The same holds for the span of [`hold_at_least`](Self::hold_at_least) and for the
     /// writes of a queue. 0 turns confirmation off.
     ///
-    /// Without this setting, one replica confirms while the primary has one online, and calls go on
-    /// if it has none. With it, they never go on with fewer.
+    /// Without this setting, one replica confirms while the primary has one online, and all do in a
+    /// cluster. Calls wait for a late replica, and go on if there is none. With this setting, they
+    /// never go on with fewer.
     ///
     /// A lease and its fencing token then survive a failover, if the promoted replica is one that
     /// has confirmed. While the primary has fewer replicas, as it may after a failover, no lease is

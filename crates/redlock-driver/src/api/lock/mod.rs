@@ -319,7 +319,8 @@ impl<R: Runtime> Lock<R> {
     }
 
     /// Acquires a lease with one attempt, without waiting behind other callers of the resource.
-    /// Under overload, it waits up to one operation timeout before the attempt is sent.
+    /// Under overload, it waits up to one operation timeout before the attempt is sent. A grant
+    /// waits for a late replica, usually for at most 8 s.
     ///
     /// ```
     /// # use redlock_driver::{Error, Lock, Runtime};
@@ -482,7 +483,8 @@ impl<R: Runtime> Lock<R> {
     /// other client has acquired the resource in between. A free resource is not acquired.
     ///
     /// # Cancel safety
-    /// A call that is dropped or fails may use up the ticket, and so free the resource.
+    /// A call that is dropped or fails may use up the ticket, and so free the resource. If only the
+    /// confirmation of a replica is missing, the ticket is put back.
     ///
     /// # Errors
     /// - [`Error::LockLost`] if the nodes do not have the ticket: it was used, its span is over, or
