@@ -20,7 +20,7 @@ use super::host_name::HostTrust;
 use crate::redis::codec::Capabilities;
 use crate::redis::rules::outbox::{LeaveReason, Outbox, Output};
 use crate::redis::rules::pipeline::{
-    Batch, Entry, Liveness, Mode, Pipeline, PipelineOptions, ReplicaHistory,
+    Batch, Entry, Hold, Liveness, Mode, Pipeline, PipelineOptions, ReplicaHistory,
 };
 use crate::request::{Request, RequestId};
 
@@ -98,15 +98,15 @@ impl<S> ConnectionSet<S> {
         self.pass_on_options();
     }
 
-    /// Sets whether executed writes wait, because the primary may have been replaced.
-    pub(crate) fn hold_writes(&mut self, holds_writes: bool) {
-        self.options.holds_writes = holds_writes;
+    /// Sets which executed writes wait, because the primary may have been replaced.
+    pub(crate) fn set_hold(&mut self, hold: Hold) {
+        self.options.hold = hold;
         self.pass_on_options();
     }
 
     #[inline]
-    pub(crate) const fn holds_writes(&self) -> bool {
-        self.options.holds_writes
+    pub(crate) const fn hold(&self) -> Hold {
+        self.options.hold
     }
 
     fn pass_on_options(&mut self) {

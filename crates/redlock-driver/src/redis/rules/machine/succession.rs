@@ -6,7 +6,9 @@ use super::NodeMachine;
 use crate::redis::codec::Greeting;
 use crate::redis::rules::kind::NodeKind;
 use crate::redis::rules::outbox::{Notice, Output};
-use crate::redis::rules::pipeline::{EndedTry, Findings, QueryReply, Topics, is_executed_write};
+use crate::redis::rules::pipeline::{
+    EndedTry, Findings, Hold, QueryReply, Topics, is_executed_write,
+};
 use crate::redis::rules::server::succession::{Found, may_be_replaced};
 use crate::request::{Request, Role};
 
@@ -106,7 +108,7 @@ impl<S> NodeMachine<S> {
 
         // The writes in front of this query are judged next.
         if self.succession.is_paused() {
-            self.connections.hold_writes(true);
+            self.connections.set_hold(self.succession.hold());
         }
     }
 
@@ -132,13 +134,13 @@ impl<S> NodeMachine<S> {
             if self.succession.is_look_due(now) && self.phase.is_up() && self.dialer.is_idle() {
                 self.dial_at(now, now);
             }
-        } else if self.connections.holds_writes() {
+        } else if self.connections.hold() != Hold::Nothing {
             self.end_pause(now);
         }
     }
 
     fn end_pause(&mut self, now: Instant) {
-        self.connections.hold_writes(false);
+        self.connections.set_hold(Hold::Nothing);
 
         let connections = self.connections.iter_mut();
         let generations: Vec<_> = connections.map(|it| it.generation()).collect();
@@ -187,7 +189,8 @@ impl<S> NodeMachine<S> {
 
         let request = &ended.entry().request;
         let lost = Fault::Unknown(Problem::LostReplica.cause());
-        if request.needs_open_server() {
+        let awaits_look = !is_replaced && self.succession.hold().includes(request);
+        if request.needs_open_server() && !awaits_look {
             // The lease deletes its key, and its call begins again.
             return Some(ended.replace(lost));
         }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use redlock_core::Instant;
 
 use crate::redis::codec::{Greeting, Lineage, Replication, RunReply};
+use crate::redis::rules::pipeline::Hold;
 
 /// What a node knows of the replicas and the predecessor of its primary.
 #[derive(Default)]
@@ -28,6 +29,8 @@ pub(crate) struct Succession {
 /// The looks after one loss of the last replica.
 struct Search {
     lost_at: Instant,
+    /// The replica is still online, and writes have waited for it for longer than a pause.
+    is_silent: bool,
     next_look: Instant,
     /// Set during the pause, which ends with the first look that begins at this time or later.
     last_look_of_pause: Option<Instant>,
@@ -53,6 +56,18 @@ impl Succession {
     #[inline]
     pub(crate) fn is_paused(&self) -> bool {
         self.end_of_pause().is_some()
+    }
+
+    /// Returns which executed writes wait for the end of the pause.
+    ///
+    /// A grant begins again after it, because a short ttl would not outlast it. But one that has
+    /// waited for a silent replica keeps its key during the one look that is left.
+    pub(crate) fn hold(&self) -> Hold {
+        match &self.search {
+            Some(search) if self.is_paused() && search.is_silent => Hold::WritesAndGrants,
+            Some(_) if self.is_paused() => Hold::Writes,
+            Some(_) | None => Hold::Nothing,
+        }
     }
 
     /// Returns whether the replies on this connection are those of a replaced primary.
@@ -156,11 +171,11 @@ impl Succession {
         } else if self.has_replica {
             self.has_replica = false;
 
-            // Writes have waited longer than a pause for a replica that is online and silent.
             let is_silent = list.online.iter().any(|it| !it.is_backup());
             let pause = if is_silent { Duration::ZERO } else { PAUSE };
             self.search = Some(Search {
                 lost_at: now,
+                is_silent,
                 next_look: now,
                 last_look_of_pause: Some(now.saturating_add(pause)),
             });

@@ -75,6 +75,38 @@ fn pause_ends_when_the_replica_is_back() {
 }
 
 #[test]
+fn grant_that_has_waited_for_a_silent_replica_counts_unless_there_is_a_successor() {
+    for has_successor in [false, true] {
+        let mut node = Node::new(&format!("{PRIMARY} {REPLICA}"));
+        node.call(set(1, 0)).unwrap();
+
+        node.server
+            .set("slave0:ip=a,port=1,state=online,offset=90,lag=5");
+        node.server.replies.insert("WAIT", Value::Int(0));
+        node.other = has_successor.then(|| Node::new(PROMOTED).server);
+        let grant = node.send(set(2, 0));
+        node.pass(7_500);
+
+        let result = node.result(grant).cloned().unwrap();
+        match has_successor {
+            true => assert_begins_again(result),
+            false => assert_eq!(result, Ok(Reply::Ok)),
+        }
+    }
+}
+
+#[test]
+fn backup_that_ends_is_no_lost_replica() {
+    let backup = "slave0:ip=a,port=0,state=send_bulk,offset=0,lag=0";
+    let mut node = Node::new(&format!("{PRIMARY} {backup}"));
+    node.call(set(1, 0)).unwrap();
+
+    node.server.fields.remove("slave0");
+    node.pass(10_000);
+    assert_eq!(node.call(set(2, 10_000)), Ok(Reply::Ok));
+}
+
+#[test]
 fn idle_node_looks_only_during_the_pause() {
     let mut node = without_replica();
     node.dials = 0;

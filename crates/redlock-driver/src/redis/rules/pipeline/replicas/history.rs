@@ -155,7 +155,7 @@ impl ReplicaHistory {
         }
 
         // A replica of the cluster may have been cut off before this client's first list.
-        let known = self.replicas.len() + list.syncing.len();
+        let known = self.replicas.len() + list.count_syncing();
         let unseen = (known + 1..=list.in_cluster).map(Replica::unseen);
         self.replicas.extend(unseen);
 

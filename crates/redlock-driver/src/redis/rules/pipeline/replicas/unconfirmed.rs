@@ -10,7 +10,7 @@ use redlock_core::{Cause, CommandId, Fault, Instant};
 
 use super::watch::{Findings, ReplicaWatch};
 use crate::redis::rules::pipeline::entry::{EndedTry, Entry};
-use crate::request::{MAX_WAIT_FOR_REPLICAS, RequestId};
+use crate::request::{MAX_WAIT_FOR_REPLICAS, Request, RequestId};
 
 /// The deferred writes of one connection, oldest first.
 pub(crate) struct UnconfirmedWrites<S> {
@@ -44,6 +44,28 @@ pub(crate) struct Deferral<S> {
     pub(crate) sink: S,
     pub(crate) id: CommandId,
     pub(crate) cause: Cause,
+}
+
+/// The executed writes that wait while the node looks for a successor of the primary.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Hold {
+    #[default]
+    Nothing,
+    /// Those that nothing else would repeat at the successor.
+    Writes,
+    /// New leases too.
+    WritesAndGrants,
+}
+
+impl Hold {
+    #[inline]
+    pub(crate) fn includes(self, request: &Request) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::Writes => request.needs_current_primary(),
+            Self::WritesAndGrants => request.needs_current_primary() || request.needs_open_server(),
+        }
+    }
 }
 
 impl<S> UnconfirmedWrites<S> {
@@ -89,14 +111,14 @@ impl<S> UnconfirmedWrites<S> {
         }
     }
 
-    /// Takes out the writes that need no more confirmation, or cannot get it. With `holds_writes`,
-    /// those that need the current primary stay although no replica is left to confirm them.
+    /// Takes out the writes that need no more confirmation, or cannot get it. Those in `hold` stay
+    /// although no replica is left to confirm them.
     pub(crate) fn take_settled(
         &mut self,
         now: Instant,
         watch: &mut ReplicaWatch,
         findings: &Findings,
-        holds_writes: bool,
+        hold: Hold,
     ) -> Vec<SettledWrite<S>> {
         if let Some((written, reached)) = findings.offsets {
             self.on_offsets(written, reached);
@@ -108,7 +130,7 @@ impl<S> UnconfirmedWrites<S> {
             let waited = now.saturating_since(write.written_at);
             let has_reached = write.offset.is_some_and(|offset| self.reached >= offset);
 
-            let is_held = holds_writes && write.ended.entry().request.needs_current_primary();
+            let is_held = hold.includes(&write.ended.entry().request);
             let must_wait = is_held || watch.is_unconfirmed(write.batch);
 
             let failure = if has_reached || !must_wait {
