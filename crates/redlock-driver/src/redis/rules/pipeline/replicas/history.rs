@@ -30,6 +30,9 @@ pub(crate) struct ReplicaHistory {
     replicas: Vec<Replica>,
     /// Since when the oldest write has waited that is not confirmed.
     waiting_since: Option<Instant>,
+    /// The offset in the first list behind that write. Its caller may have gone, so only this shows
+    /// that it is confirmed.
+    awaited_offset: Option<u64>,
     /// When the last write was sent that the primary has executed.
     written_at: Instant,
 }
@@ -162,10 +165,20 @@ impl ReplicaHistory {
         self.offset = list.offset;
         self.listed_at = at;
 
+        if self.waiting_since.is_some() {
+            self.awaited_offset = self.awaited_offset.or(list.offset);
+        }
+        let has_write = |it: &&&Replica| {
+            it.has_caught_up
+                || self
+                    .awaited_offset
+                    .is_some_and(|offset| it.offset() >= offset)
+        };
+
         let successors = self.successors(supervisor);
-        let caught_up = successors.iter().filter(|it| it.has_caught_up).count();
-        if caught_up >= supervisor.needed_of(successors.len()) {
-            self.waiting_since = None;
+        let confirming = successors.iter().filter(has_write).count();
+        if confirming >= supervisor.needed_of(successors.len()) {
+            self.on_settled();
         }
     }
 
@@ -222,6 +235,7 @@ impl ReplicaHistory {
     /// Notes that the primary has stopped listing its replicas.
     pub(super) fn forget_offsets(&mut self) {
         self.offset = None;
+        self.awaited_offset = None;
         for replica in &mut self.replicas {
             replica.progress = Progress::Unknown;
             replica.silence = Duration::ZERO;
@@ -244,6 +258,7 @@ impl ReplicaHistory {
     /// Notes that the oldest write does not wait any more.
     pub(super) const fn on_settled(&mut self) {
         self.waiting_since = None;
+        self.awaited_offset = None;
     }
 }
 

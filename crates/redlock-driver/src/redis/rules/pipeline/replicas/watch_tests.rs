@@ -226,6 +226,27 @@ fn replica_that_answers_is_ruled_out_after_seven_seconds_in_each_deployment() {
 }
 
 #[test]
+fn write_whose_caller_has_gone_does_not_shorten_the_wait_of_a_later_one() {
+    // The primary writes 100 bytes a second, and the replica stays 3 s behind.
+    let lagging = |second: u64| Replication {
+        offset: Some(100 * second),
+        ..list(&[("a:1", 100 * (second - 3), 0)])
+    };
+    let mut connection = Connection::new(lagging(9), PLAIN);
+    connection.write(10_000, Reply::Int(0), lagging(10), PLAIN);
+
+    for second in 11..=18 {
+        let mut reply = QueryReply::missing(Query::NONE);
+        reply.server.replication = Some(lagging(second));
+        let batch = (connection.batch, Duration::ZERO);
+        connection
+            .watch
+            .on_reply(at(second * 1_000), batch, &reply, PLAIN);
+    }
+    assert!(connection.watch.is_confirming());
+}
+
+#[test]
 fn primary_that_may_be_cut_off_releases_no_write() {
     for supervisor in [SENTINELS, CUT_OFF] {
         let mut connection = Connection::new(list(&[("first:1", 90, 0)]), supervisor);
