@@ -15,6 +15,8 @@ pub(crate) struct Lineage {
     uptime: Duration,
     /// It has had a replica within `repl-backlog-ttl`, or was one.
     has_backlog: bool,
+    /// How often a replica has connected to it.
+    syncs: u64,
 }
 
 impl Lineage {
@@ -28,12 +30,14 @@ impl Lineage {
         // versions lack the count of bytes.
         let has_previous = previous_id.bytes().any(|digit| digit != b'0');
         let was_replica = fields.get("total_net_repl_input_bytes") != Some("0");
+        let full_syncs = fields.number("sync_full");
 
         Some(Self {
             id: id.into(),
             promoted_from: (has_previous && was_replica).then(|| previous_id.into()),
             uptime: Duration::from_secs(uptime),
             has_backlog: fields.number("repl_backlog_active") > 0,
+            syncs: full_syncs.saturating_add(fields.number("sync_partial_ok")),
         })
     }
 
@@ -47,6 +51,11 @@ impl Lineage {
 
     pub(crate) const fn has_backlog(&self) -> bool {
         self.has_backlog
+    }
+
+    /// Returns whether a replica has connected since this earlier report of the same server.
+    pub(crate) const fn has_synced_since(&self, earlier: &Self) -> bool {
+        self.syncs > earlier.syncs
     }
 
     /// Returns whether it has been started so recently that sentinels may not have demoted it yet.

@@ -198,12 +198,7 @@ impl<S> NodeMachine<S> {
             return Some(ended);
         }
 
-        // The successor may have got the write before its promotion, and only these can be executed twice.
-        let may_repeat = request.role == Role::Extend || request.description.stores_item;
-        if !may_repeat {
-            return Some(ended.replace(lost));
-        }
-
+        // The successor may have got the write before its promotion. Each of these can be executed twice.
         let mut entry = ended.replace(lost).retry_elsewhere();
         entry.request.deadline = now.saturating_add(entry.reply_timeout);
         entry.timeout = Some(entry.request.deadline);

@@ -18,12 +18,21 @@ use crate::redis::rules::pipeline::Hold;
 pub(crate) struct Succession {
     /// The primary of the current connection, and when it has reported this.
     primary: Option<(Lineage, Instant)>,
-    has_replica: bool,
+    replica: Replica,
     search: Option<Search>,
     /// When to ask whether the replica is still there, because it may lack a release.
     check_at: Option<Instant>,
     /// The connections before this generation lead to a primary that is replaced.
     current_from: u64,
+}
+
+/// Whether any replica follows the primary, as far as this node has seen.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Replica {
+    #[default]
+    NeverSeen,
+    Following,
+    Lost,
 }
 
 /// The looks after one loss of the last replica.
@@ -84,7 +93,7 @@ impl Succession {
     /// Returns whether the primary has a replica, or has had one.
     pub(crate) fn is_replicated(&self) -> bool {
         let has_backlog = self.primary.as_ref().is_some_and(|it| it.0.has_backlog());
-        self.has_replica || self.search.is_some() || has_backlog
+        self.replica != Replica::NeverSeen || has_backlog
     }
 
     /// Returns when a look of the pause, its end or a check of the replica is due. Later looks wait
@@ -150,10 +159,19 @@ impl Succession {
 
     /// Takes what the server of the current connection says about its predecessor.
     pub(crate) fn on_lineage(&mut self, now: Instant, lineage: &Lineage) {
-        let is_same = self.id() == Some(lineage.id());
-        if !is_same {
-            self.has_replica = false;
-            self.search = None;
+        match &self.primary {
+            Some((earlier, _)) if earlier.id() == lineage.id() => {
+                // A replica may have joined and been promoted while the node was idle. At a server
+                // that has never had one, a sync is more likely a backup.
+                let has_had_replica = self.replica == Replica::Lost || lineage.was_promoted();
+                if has_had_replica && lineage.has_synced_since(earlier) {
+                    self.replica = Replica::Following;
+                }
+            }
+            Some(_) | None => {
+                self.replica = Replica::NeverSeen;
+                self.search = None;
+            }
         }
         self.primary = Some((lineage.clone(), now));
     }
@@ -166,10 +184,10 @@ impl Succession {
         self.check_at = None;
 
         if is_confirming || list.is_followed() {
-            self.has_replica = true;
+            self.replica = Replica::Following;
             self.search = None;
-        } else if self.has_replica {
-            self.has_replica = false;
+        } else if self.replica == Replica::Following {
+            self.replica = Replica::Lost;
 
             let is_silent = list.online.iter().any(|it| !it.is_backup());
             let pause = if is_silent { Duration::ZERO } else { PAUSE };
@@ -191,7 +209,7 @@ impl Succession {
     /// been promoted without it. Returns when to ask for that.
     #[inline]
     pub(crate) fn on_release(&mut self, now: Instant) -> Option<Instant> {
-        if !self.has_replica {
+        if self.replica != Replica::Following {
             return None;
         }
 

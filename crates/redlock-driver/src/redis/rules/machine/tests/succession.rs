@@ -96,6 +96,22 @@ fn grant_that_has_waited_for_a_silent_replica_counts_unless_there_is_a_successor
 }
 
 #[test]
+fn replica_that_has_come_and_gone_while_the_node_was_idle_counts_as_lost() {
+    for (primary, is_lost) in [(PROMOTED, true), (PRIMARY, false)] {
+        let mut node = Node::new(primary);
+        node.call(set(1, 0)).unwrap();
+
+        node.server.set("sync_full:1");
+        node.pass(10_000);
+        let result = node.call(set(2, 10_000));
+        match is_lost {
+            true => assert_begins_again(result),
+            false => assert_eq!(result, Ok(Reply::Ok)),
+        }
+    }
+}
+
+#[test]
 fn backup_that_ends_is_no_lost_replica() {
     let backup = "slave0:ip=a,port=0,state=send_bulk,offset=0,lag=0";
     let mut node = Node::new(&format!("{PRIMARY} {backup}"));
