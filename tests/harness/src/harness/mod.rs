@@ -11,6 +11,9 @@
 //! | a cluster of three shards | [`Cluster`] |
 //! | one or three members of etcd | an [`EtcdCluster`] |
 //! | a fault of the network | a [`Relay`] in front of a node |
+//! | a replica that lags, or a partition of a cluster | [`ServerBuilder::relayed`], then [`Relay::delay_replication`] or [`Cluster::partition`] |
+//! | a replica that loads its copy for long | [`Server::resynchronize_slowly`] |
+//! | the commands that a server executes | a [`Monitor`] |
 //! | a link with a low rate | a [`NarrowLink`] |
 //! | a resolver that is slow or away | [`Dns::in_namespace`] |
 //! | no threads, file descriptors or local ports | `Shortage`, on Linux |
@@ -78,8 +81,8 @@ mod util;
 pub use deployments::{Cluster, Migration, SentinelBuilder, SentinelDeployment};
 pub use etcd::{EtcdBuilder, EtcdCluster, EtcdProxy};
 pub use fake::{
-    Capabilities, Commands, FakeRedis, FakeReply, FakeServer, Refusal, SERVICES, Service,
-    ServiceRelay, bulk, read_request,
+    Capabilities, Commands, FakeRedis, FakeReply, FakeServer, Refusal, ReplicaList, SERVICES,
+    Service, ServiceRelay, bulk, read_request,
 };
 pub use nodes::{
     may_own_servers, may_shift_clocks, own_servers, report_not_run, servers, shared_primaries,
@@ -87,7 +90,9 @@ pub use nodes::{
 pub use primary::{Primary, url_encoded};
 pub use relay::narrow_link::NarrowLink;
 pub use relay::{Cut, Relay};
-pub use server::{Need, Server, ServerBuilder, pg_ctl, promtool, service_program, system_program};
+pub use server::{
+    Monitor, Need, Server, ServerBuilder, pg_ctl, promtool, service_program, system_program,
+};
 pub use util::clock::{HANG_LIMIT, Stopwatch, wait_until};
 pub use util::namespace::dns::{Dns, DnsAnswer};
 #[cfg(target_os = "linux")]

@@ -26,6 +26,33 @@ impl Cluster {
         Self::launch(SLOTS.len(), |server| server)
     }
 
+    /// The same with `count` replicas for the shard of `key`, and further settings for all servers.
+    /// Returns when those replicas confirm writes, and all servers list them for clients.
+    #[track_caller]
+    pub fn with_replicas_for(
+        key: &str,
+        count: usize,
+        configure: impl Fn(ServerBuilder) -> ServerBuilder + Sync,
+    ) -> Self {
+        let this = Self::launch(SLOTS.len() + count, configure);
+        let shard = &this.shards()[this.shard_of(key)];
+        for replica in this.replicas() {
+            replica.ask::<()>(cmd("CLUSTER").arg("REPLICATE").arg(id(shard)));
+        }
+        for replica in this.replicas() {
+            this.wait_for_replica(replica);
+        }
+
+        // A replica is listed only once it has got a write.
+        shard.wait_for_confirmation(count);
+        for replica in this.replicas() {
+            wait_until("all servers list the replica", HANG_LIMIT, || {
+                this.servers.iter().all(|server| lists(server, replica))
+            });
+        }
+        this
+    }
+
     /// The same with a replica for each shard, and further settings for all servers.
     #[track_caller]
     pub fn with_replicas(configure: impl Fn(ServerBuilder) -> ServerBuilder + Sync) -> Self {
@@ -132,6 +159,30 @@ impl Cluster {
         }
         server.shut_down();
         self.wait_until_ready();
+    }
+
+    /// Splits the network of [relayed](ServerBuilder::relayed) servers for good. One side has the
+    /// servers `inside`, and the clients that log in as one of `users_inside`. The other side has
+    /// all other servers, and the clients of `users_outside`. Any other client reaches both sides.
+    pub fn partition(&self, inside: &[&Server], users_inside: &[&str], users_outside: &[&str]) {
+        let is_inside = |server: &Server| inside.iter().any(|it| it.port() == server.port());
+        let ids: Vec<_> = self.servers.iter().map(id).collect();
+
+        for server in &self.servers {
+            for (other, id) in self.servers.iter().zip(&ids) {
+                if is_inside(other) != is_inside(server) {
+                    server.cut_off_member(id);
+                    server.cut_off_replica(other);
+                }
+            }
+
+            let far_users = if is_inside(server) {
+                users_outside
+            } else {
+                users_inside
+            };
+            far_users.iter().for_each(|user| server.cut_off_user(user));
+        }
     }
 
     /// Waits until all servers know each other, and have a primary for each slot.
@@ -273,6 +324,12 @@ impl Migration<'_> {
 
 fn id(server: &Server) -> String {
     server.ask(cmd("CLUSTER").arg("MYID"))
+}
+
+/// Returns whether `server` names `replica` in its reply to `CLUSTER SLOTS`.
+fn lists(server: &Server, replica: &Server) -> bool {
+    let slots: redis::Value = server.ask(cmd("CLUSTER").arg("SLOTS"));
+    format!("{slots:?}").contains(&id(replica))
 }
 
 fn meet(server: &Server, other: &Server) {

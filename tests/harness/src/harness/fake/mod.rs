@@ -12,4 +12,4 @@ pub use capabilities::Capabilities;
 pub use refusal::Refusal;
 pub use resp::{bulk, read_request};
 pub use server::{FakeReply, FakeServer};
-pub use service::{Commands, SERVICES, Service, ServiceRelay};
+pub use service::{Commands, ReplicaList, SERVICES, Service, ServiceRelay};

@@ -153,6 +153,18 @@ impl Relay {
             .change(|state| state.rules_mut(Direction::Replies).delay = delay);
     }
 
+    /// Delays what a primary sends to its replicas, and nothing that it sends to other clients. Zero
+    /// switches it off.
+    pub fn delay_replication(&self, delay: Duration) {
+        self.shared.change(|state| state.replication_delay = delay);
+    }
+
+    /// Discards all bytes of the open and new connections that have `text` in their first requests,
+    /// and their end too. The text names a client, for example by its user. This lasts.
+    pub fn cut_off(&self, text: impl Into<String>) {
+        self.shared.change(|state| state.cut_off(text.into()));
+    }
+
     /// Closes new connections at once.
     pub fn refuse(&self, on: bool) {
         self.shared.change(|state| state.refuse = on);

@@ -32,6 +32,10 @@ pub(super) struct State {
     pub(super) exchanges: usize,
     /// Ports in replies, and what replaces each. All ports of the harness have five digits.
     pub(super) ports: Vec<[Vec<u8>; 2]>,
+    /// The delay of the stream from a primary to its replicas.
+    pub(super) replication_delay: Duration,
+    /// The connections whose [greeting](Connection::greeting) has one of these texts are silent.
+    cut_off: Vec<String>,
     drop_replies: bool,
     request_rules: Rules,
     reply_rules: Rules,
@@ -47,6 +51,8 @@ struct Connection {
     black_hole: bool,
     /// Whether the next request starts a round trip: the client has got a reply, or has not sent anything yet.
     replied: bool,
+    /// The first bytes of its requests, which tell who has connected.
+    greeting: String,
     requests: ByteQueue,
     replies: ByteQueue,
 }
@@ -100,6 +106,7 @@ impl Shared {
             server: None,
             black_hole: state.black_hole,
             replied: true,
+            greeting: String::new(),
             requests: ByteQueue::default(),
             replies: ByteQueue::default(),
         };
@@ -132,8 +139,9 @@ impl Shared {
     /// Waits for room and adds bytes that were read. `false` if the connection was closed.
     pub(super) fn arrived(&self, id: usize, direction: Direction, bytes: &mut [u8]) -> bool {
         let mut state = self.lock();
-        if direction == Direction::Replies {
-            state.replace_ports(bytes);
+        match direction {
+            Direction::Requests => state.add_to_greeting(id, bytes),
+            Direction::Replies => state.replace_ports(bytes),
         }
         loop {
             if direction == Direction::Requests
@@ -175,7 +183,7 @@ impl Shared {
     pub(super) fn next(&self, id: usize, direction: Direction) -> WriterStep {
         let mut state = self.lock();
         loop {
-            let (now, rules) = (now(), *state.rules_mut(direction));
+            let (now, rules) = (now(), state.rules_of(id, direction));
             let Some(queue) = state.queue(id, direction) else {
                 return WriterStep::Closed;
             };
@@ -265,6 +273,14 @@ impl State {
         self.open.values_mut().for_each(Connection::silence);
     }
 
+    pub(super) fn cut_off(&mut self, text: String) {
+        self.open
+            .values_mut()
+            .filter(|connection| connection.greeting.contains(&text))
+            .for_each(Connection::silence);
+        self.cut_off.push(text);
+    }
+
     pub(super) fn close_all(&mut self) {
         self.open.values().for_each(Connection::shut_down);
         self.open.clear();
@@ -279,6 +295,37 @@ impl State {
     #[cfg(test)]
     pub(super) fn open_count(&self) -> usize {
         self.open.len()
+    }
+
+    /// Returns the switches for one direction of one connection.
+    fn rules_of(&self, id: usize, direction: Direction) -> Rules {
+        if direction == Direction::Requests {
+            return self.request_rules;
+        }
+
+        let mut rules = self.reply_rules;
+        if self.open.get(&id).is_some_and(Connection::is_of_replica) {
+            rules.delay += self.replication_delay;
+        }
+        rules
+    }
+
+    /// Keeps the first requests of a connection, and silences it if its client is cut off.
+    fn add_to_greeting(&mut self, id: usize, bytes: &[u8]) {
+        let Some(connection) = self.open.get_mut(&id) else {
+            return;
+        };
+        let room = GREETING_LENGTH.saturating_sub(connection.greeting.len());
+        if room == 0 {
+            return;
+        }
+
+        let greeting = &mut connection.greeting;
+        greeting.push_str(&String::from_utf8_lossy(&bytes[..room.min(bytes.len())]));
+
+        if self.cut_off.iter().any(|text| greeting.contains(text)) {
+            connection.silence();
+        }
     }
 
     fn replace_ports(&self, bytes: &mut [u8]) {
@@ -301,6 +348,10 @@ impl Connection {
             Direction::Requests => &mut self.requests,
             Direction::Replies => &mut self.replies,
         }
+    }
+
+    fn is_of_replica(&self) -> bool {
+        self.greeting.contains("PSYNC")
     }
 
     fn silence(&mut self) {
@@ -331,6 +382,10 @@ impl Connection {
             .flatten()
     }
 }
+
+/// The length of a greeting in bytes. It has room for the handshake of a replica. It ends before the
+/// part of a message of the cluster bus that names other members than the sender.
+const GREETING_LENGTH: usize = 1_024;
 
 /// The limit for open connections.
 const MAX_OPEN: usize = 256;

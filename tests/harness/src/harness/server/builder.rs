@@ -17,6 +17,7 @@ pub struct ServerBuilder {
     pub(super) of_the_system: bool,
     pub(super) clock: bool,
     pub(super) direct: bool,
+    pub(super) relayed: bool,
     pub(super) tls: bool,
     pub(super) is_new: bool,
 }
@@ -118,6 +119,13 @@ impl ServerBuilder {
     pub fn direct(mut self) -> Self {
         self.direct = true;
         self
+    }
+
+    /// Makes the server announce the address of a [relay](super::Server::relay). So replicas,
+    /// sentinels, the members of a cluster and their clients all reach it through that relay.
+    pub fn relayed(mut self) -> Self {
+        self.relayed = true;
+        self.direct()
     }
 
     /// The files of the server's directory: names and contents.

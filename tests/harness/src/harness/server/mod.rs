@@ -2,9 +2,12 @@
 
 mod builder;
 mod clock_shift;
+mod monitor;
 mod needs;
 mod program;
 mod proxy;
+mod relays;
+mod replication;
 mod supervisor;
 
 use std::ffi::{OsStr, OsString};
@@ -16,12 +19,14 @@ use std::{fs, thread};
 
 pub use builder::ServerBuilder;
 use clock_shift::ClockShift;
+pub use monitor::Monitor;
 pub use needs::Need;
 pub(crate) use program::on_the_path_or_fetched;
 pub use program::{pg_ctl, promtool, service_program, system_program};
 use proxy::Proxy;
 use redis::cmd;
 use redlock_core::script::MARK;
+use relays::Relays;
 pub(crate) use supervisor::{Supervisor, tail};
 
 use crate::harness::primary::{Primary, field_of, millis};
@@ -46,6 +51,7 @@ pub struct Server {
     dir: PathBuf,
     supervisor: Mutex<Supervisor>,
     clock: Option<ClockShift>,
+    relays: Option<Relays>,
     _proxy: Option<Proxy>,
 }
 
@@ -92,6 +98,8 @@ impl ServerBuilder {
                 .iter()
                 .flat_map(|port| ["--tls-port".to_owned(), port.to_string()]),
         );
+        let relays = self.relayed.then(|| Relays::start(port));
+        command_line.extend(relays.iter().flat_map(Relays::announcements));
         let mut supervisor = match &clock {
             None => Supervisor::new(&dir, program, &command_line),
             Some(clock) => {
@@ -127,6 +135,7 @@ impl ServerBuilder {
             dir,
             supervisor: Mutex::new(supervisor),
             clock,
+            relays,
             _proxy: proxy,
         }
     }
@@ -149,9 +158,13 @@ impl Server {
         self.port
     }
 
-    /// The port that other servers use and announce: the one with [TLS](ServerBuilder::tls), if there is one.
+    /// The port that other servers use and announce: that of its [relay](ServerBuilder::relayed), or the one
+    /// with [TLS](ServerBuilder::tls), if there is one.
     pub fn public_port(&self) -> u16 {
-        self.tls_port.unwrap_or(self.port)
+        match &self.relays {
+            Some(relays) => relays.port(),
+            None => self.tls_port.unwrap_or(self.port),
+        }
     }
 
     /// `host:port` with that port, past any proxy.

@@ -86,7 +86,7 @@ fn reserve() -> Range<u16> {
 const FIRST: u16 = 12_000;
 
 /// What a cluster member adds to its port, or with `tls-cluster` to its TLS port, for the port of its bus.
-const CLUSTER_BUS: u16 = 10_000;
+pub(crate) const CLUSTER_BUS: u16 = 10_000;
 
 /// The size of a block, and their number. They end where the ports of the buses begin.
 const BLOCK: u16 = 25;

@@ -42,6 +42,15 @@ impl Warnings {
         all[self.first..].iter().filter(is_match).count()
     }
 
+    /// Returns the warnings that have this text in their message or in a field other than `node`.
+    pub fn containing(&self, text: &str) -> Vec<String> {
+        let all = ALL.lock().unwrap();
+        let lines = all[self.first..]
+            .iter()
+            .map(|it| format!("{}{}", it.message, it.other_fields));
+        lines.filter(|line| line.contains(text)).collect()
+    }
+
     /// Returns for each logged restart of this node how many leases were restored.
     pub fn restarts_of(&self, node: &str) -> Vec<u64> {
         let all = ALL.lock().unwrap();
@@ -59,6 +68,7 @@ struct Warning {
     node: String,
     message: String,
     restored: u64,
+    other_fields: String,
 }
 
 impl Visit for Warning {
@@ -72,7 +82,7 @@ impl Visit for Warning {
         match field.name() {
             "node" => self.node = format!("{value:?}"),
             "message" => self.message = format!("{value:?}"),
-            _ => {}
+            name => self.other_fields += &format!(" {name}={value:?}"),
         }
     }
 }

@@ -48,6 +48,20 @@ impl SentinelBuilder {
         self
     }
 
+    /// Sets the number of replicas, which is at least 1.
+    #[must_use]
+    pub fn replicas(mut self, count: usize) -> Self {
+        self.replicas = count;
+        self
+    }
+
+    /// Sets the timeouts that Sentinel has by default.
+    #[must_use]
+    pub fn with_default_timeouts(self) -> Self {
+        self.down_after(Duration::from_secs(30))
+            .failover_timeout(Duration::from_secs(180))
+    }
+
     /// Sets how long a primary may be silent until it is replaced. The default is [`HANG_LIMIT`], so that a busy machine
     /// causes no failover.
     #[must_use]

@@ -2,6 +2,7 @@
 
 use super::description::Commands::{AllBut, These};
 use super::description::Service;
+use super::replica_list::ReplicaList;
 use crate::harness::fake::refusal::Refusal::{Close, Error};
 
 /// Services that are offered as Redis and cannot be run on a test machine.
@@ -22,6 +23,8 @@ pub static SERVICES: &[Service] = &[
                 Error(UNKNOWN),
             ),
         ],
+        // Its fields are not documented. A replica that is always listed, without `WAIT`, is the worst case.
+        replicas: ReplicaList::Constant,
         ..Service::REDIS
     },
     Service {
@@ -34,6 +37,7 @@ pub static SERVICES: &[Service] = &[
         name: "Azure Cache for Redis",
         source: "https://github.com/MicrosoftDocs/azure-docs/blob/025827cc44531576b3e882d84d8d2b65e3a6d39a/articles/azure-cache-for-redis/cache-configure.md",
         refuses: &[(These(ADMINISTRATION), Error("ERR unknown command"))],
+        replicas: ReplicaList::RoleOnly,
         ..Service::REDIS
     },
     Service {
@@ -43,6 +47,8 @@ pub static SERVICES: &[Service] = &[
             These(&["DEBUG", "ROLE", "SELECT", "CLIENT PAUSE", "CLIENT NO-EVICT"]),
             Error(UNKNOWN),
         )],
+        info: &["maxmemory", "maxmemory_human"],
+        replicas: ReplicaList::Placeholder,
         proxy: true,
         ..Service::REDIS
     },
@@ -53,6 +59,8 @@ pub static SERVICES: &[Service] = &[
             These(&["DEBUG", "ROLE", "SELECT", "CLIENT TRACKING"]),
             Error(UNKNOWN),
         )],
+        info: &["maxmemory", "maxmemory_human"],
+        replicas: ReplicaList::Placeholder,
         proxy: true,
         ..Service::REDIS
     },
@@ -100,6 +108,7 @@ pub static SERVICES: &[Service] = &[
             "aof_enabled",
             "maxmemory_policy",
         ],
+        replicas: ReplicaList::NoSection,
         proxy: true,
         ..Service::REDIS
     },
@@ -167,6 +176,7 @@ pub static SERVICES: &[Service] = &[
         source: "https://github.com/dragonflydb/dragonfly/blob/v1.40.1/src/server/server_family.cc",
         refuses: &[(These(&["DELIFEQ"]), Error("ERR unknown command `{}`"))],
         info: &["run_id", "aof_enabled"],
+        replicas: ReplicaList::WithoutOffsets,
         ..Service::REDIS
     },
     Service {

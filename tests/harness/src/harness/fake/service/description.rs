@@ -1,5 +1,6 @@
 //! The differences between a service and Redis.
 
+use super::replica_list::ReplicaList;
 use crate::harness::fake::refusal::Refusal;
 
 /// The differences between a service and Redis.
@@ -13,6 +14,8 @@ pub struct Service {
     pub refuses: &'static [(Commands, Refusal)],
     /// Changes to the reply of `INFO`: `run_id` removes a field, `role:replica` replaces its value.
     pub info: &'static [&'static str],
+    /// How it lists the replicas of a primary.
+    pub replicas: ReplicaList,
     /// Whether it is a proxy, which keeps the connections of its clients when the server behind it restarts.
     pub proxy: bool,
     /// Whether the `OK` that a script returns arrives as a bulk string.
@@ -35,9 +38,15 @@ impl Service {
         source: "",
         refuses: &[],
         info: &[],
+        replicas: ReplicaList::Complete,
         proxy: false,
         status_as_text: false,
     };
+
+    /// Returns whether the service executes this command, such as `WAIT`.
+    pub fn supports(&self, command: &str) -> bool {
+        self.refusal_of(&[command.into()]).is_none()
+    }
 
     /// How the service refuses a command, with the name of the command; `None` if it supports the command.
     pub(super) fn refusal_of(&self, words: &[Vec<u8>]) -> Option<(String, Refusal)> {
@@ -46,8 +55,10 @@ impl Service {
             .find_map(|(commands, refusal)| Some((commands.name_of(words)?, *refusal)))
     }
 
-    /// Applies the changes of [`info`](Self::info).
+    /// Applies the changes of [`replicas`](Self::replicas) and of [`info`](Self::info).
     pub(super) fn edit_info(&self, info: &str) -> String {
+        let info = self.replicas.edit_info(info);
+
         let change_of = |line: &str| {
             let (field, _) = line.split_once(':')?;
             self.info

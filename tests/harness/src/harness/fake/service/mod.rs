@@ -3,7 +3,9 @@
 mod catalogue;
 mod description;
 mod relay;
+mod replica_list;
 
 pub use catalogue::SERVICES;
 pub use description::{Commands, Service};
 pub use relay::ServiceRelay;
+pub use replica_list::ReplicaList;

@@ -27,6 +27,8 @@ enum Edit {
     Replace(String),
     /// Changes the reply to `INFO`.
     Info,
+    /// Changes the reply to `ROLE`.
+    Role,
     /// Sends the status `OK` as a bulk string.
     StatusAsText,
     /// Closes the connection.
@@ -97,6 +99,7 @@ impl Service {
         loop {
             let mut words = read_request(&mut requests)?;
             let is_info = words.first()?.eq_ignore_ascii_case(b"INFO");
+            let is_role = words.first()?.eq_ignore_ascii_case(b"ROLE");
             let refusal = self.refusal_of(&words);
             if refusal.is_some() {
                 words = vec![b"PING".to_vec()];
@@ -106,7 +109,8 @@ impl Service {
                     Edit::Replace(format!("-{}\r\n", text.replace("{}", &name)))
                 }
                 Some((_, Refusal::Close)) => Edit::Close,
-                None if is_info && !self.info.is_empty() => Edit::Info,
+                None if is_info => Edit::Info,
+                None if is_role => Edit::Role,
                 None if self.status_as_text && words[0].starts_with(b"EVAL") => Edit::StatusAsText,
                 None => Edit::Keep,
             };
@@ -139,6 +143,10 @@ impl Service {
                 Edit::StatusAsText if reply == b"+OK\r\n" => {
                     client.write_all(bulk("OK").as_bytes()).ok()?;
                 }
+                Edit::Info | Edit::Role if reply.starts_with(b"-") => {
+                    client.write_all(&reply).ok()?;
+                }
+                Edit::Role => client.write_all(&self.replicas.edit_role(reply)).ok()?,
                 Edit::Keep | Edit::StatusAsText => client.write_all(&reply).ok()?,
                 Edit::Replace(other) => client.write_all(other.as_bytes()).ok()?,
                 Edit::Info => client

@@ -29,6 +29,40 @@ fn bytes_are_delivered_in_both_directions() {
 }
 
 #[test]
+fn delay_of_replication_leaves_other_clients_alone() {
+    let (_, relay) = echo_and_relay();
+    let mut replica = Client::connect(&relay);
+    replica.send("PSYNC");
+    replica.expect("PSYNC");
+
+    relay.delay_replication(10 * HANG_LIMIT);
+    replica.send("stream");
+    Client::connect_and_greet(&relay);
+    replica.expect_silence();
+
+    relay.delay_replication(Duration::ZERO);
+    replica.expect("stream");
+}
+
+#[test]
+fn only_the_named_client_is_cut_off() {
+    let (echo, relay) = echo_and_relay();
+    let mut open = Client::connect(&relay);
+    open.send("I am far");
+    open.expect("I am far");
+
+    relay.cut_off("far");
+    let mut new = Client::connect(&relay);
+    for client in [&mut open, &mut new] {
+        client.send("I am far");
+        client.expect_silence();
+    }
+
+    Client::connect_and_greet(&relay);
+    assert_eq!(echo.received(), ["I am far", "hello"]);
+}
+
+#[test]
 fn much_data_keeps_its_order() {
     let (_, relay) = echo_and_relay();
     let mut client = Client::connect(&relay);
