@@ -42,23 +42,12 @@ impl Replicated {
             .unwrap();
 
         self.replicas.push((replica, link));
-        wait_for_replicas(&self.primary, self.replicas.len());
+        self.primary.wait_for_confirmation(self.replicas.len());
     }
 
     fn manager(&self) -> Manager {
         manager(&self.primary.url())
     }
-}
-
-fn wait_for_replicas(primary: &Server, count: usize) {
-    let mut write = redis::pipe();
-    write.cmd("PUBLISH").arg("sync").arg(1).ignore();
-    write.cmd("WAIT").arg(count).arg(100);
-
-    wait_until("the replicas confirm a write", HANG_LIMIT, || {
-        let (confirming,): (usize,) = write.query(&mut primary.connection()).unwrap();
-        confirming == count
-    });
 }
 
 fn manager(url: &str) -> Manager {
@@ -80,14 +69,16 @@ async fn findings(manager: &Manager) -> String {
     report.findings.iter().map(ToString::to_string).collect()
 }
 
-/// Fails unless an attempt fails for lack of a confirmation.
+/// Fails unless a call waits for a confirmation until its own limit.
 async fn assert_unconfirmed(lock: &Lock) {
     let patient = lock
         .clone()
         .configure(|it| it.operation_timeout(Duration::from_secs(2)));
-    let error = patient.try_acquire().await.unwrap_err();
+    let limit = Duration::from_secs(2);
+    let error = patient.acquire_within(limit).await.unwrap_err();
     assert_matches!(error, Error::NotAcquired(_));
     assert!(error.is_transient(), "{error}");
+    assert!(error.to_string().contains("replica"), "{error}");
 }
 
 #[tokio::test]
@@ -236,7 +227,7 @@ async fn calls_go_on_without_the_only_replica_and_wait_for_it_again_when_it_is_b
     assert_eq!(warnings.count(servers.primary.address(), GOING_ON), 1);
 
     replica.thaw();
-    wait_for_replicas(&servers.primary, 1);
+    servers.primary.wait_for_confirmation(1);
     sleep(Duration::from_secs(1)).await;
     cycle(&manager, "back").await;
     link.hold_replies(true);
