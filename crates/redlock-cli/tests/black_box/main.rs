@@ -20,6 +20,7 @@ mod manual;
 mod nodes;
 mod output;
 mod queue;
+mod replicas;
 mod run;
 #[cfg(target_os = "linux")]
 mod services;

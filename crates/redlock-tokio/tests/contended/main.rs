@@ -7,6 +7,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod backlog;
 mod eviction;
 mod failover;
 mod faults;
