@@ -356,11 +356,13 @@ fn assert_each_write_is_sent_once(commands: &[Vec<String>]) {
     let take_overs = taken.iter().filter(|words| stores_new_token(words));
     assert_eq!(take_overs.count(), 1, "{taken:?}");
 
-    // A hand-over is an extension too. A second one makes up for the wait of the first.
-    for on_key in ["extended", "given"].map(on_key) {
+    // A second extension makes up for the wait of the first. That of a hand-over allows for another
+    // wait, and a third takes the allowance back if there is none.
+    for (name, most) in [("extended", 2), ("given", 3)] {
+        let on_key = on_key(name);
         let names = on_key.iter().map(|words| &*words[0]);
         let extensions = names.filter(|name| matches!(*name, "PEXPIRE" | "SET"));
-        assert!((1..=2).contains(&extensions.count()), "{on_key:?}");
+        assert!((1..=most).contains(&extensions.count()), "{on_key:?}");
     }
 
     let is_add = |words: &&Vec<String>| {

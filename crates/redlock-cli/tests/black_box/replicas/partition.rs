@@ -37,6 +37,41 @@ fn primary_that_is_cut_off_with_one_of_two_replicas_grants_nothing() {
     });
 }
 
+/// The last acknowledgement of the replica outside comes while writes are waiting for it.
+#[test]
+#[ignore = "slow"]
+fn partition_under_traffic_with_a_far_replica_outside_gives_no_second_holder() {
+    if !may_own_servers() {
+        return;
+    }
+    let cluster = cluster(2, &users());
+    let inside = [primary_of(&cluster), &cluster.replicas()[0]];
+    inside[0].delay_replica(&cluster.replicas()[1], ms(600));
+
+    runtime().block_on(async {
+        let busy = connected_manager(&as_user("inside", &cluster.url())).await;
+        let mut calls = JoinSet::new();
+        let names: Vec<_> = (0..100).map(|it| resource(&format!("busy-{it}"))).collect();
+        for (number, name) in (0..).zip(&names) {
+            let lock = busy.lock(&**name);
+            calls.spawn(async move {
+                sleep(number * ms(100)).await;
+                lock.try_acquire().await.ok()
+            });
+        }
+        sleep(seconds(2)).await;
+
+        let mut partition = Partition::begin(&cluster, &inside, &["inside"], seconds(30)).await;
+        let rival = partition.wait_for_failover().await;
+
+        partition.wanted.extend(names);
+        while let Some(acquired) = calls.try_join_next() {
+            partition.leases.lock().unwrap().extend(acquired.unwrap());
+        }
+        partition.compete_for(seconds(5), &rival).await;
+    });
+}
+
 /// Only the network between the servers is split.
 #[test]
 #[ignore = "slow"]

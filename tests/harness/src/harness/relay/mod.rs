@@ -156,7 +156,13 @@ impl Relay {
     /// Delays what a primary sends to its replicas, and nothing that it sends to other clients. Zero
     /// switches it off.
     pub fn delay_replication(&self, delay: Duration) {
-        self.shared.change(|state| state.replication_delay = delay);
+        self.delay_replies_to("PSYNC", delay);
+    }
+
+    /// Delays the replies on the connections that have `text` in their first requests.
+    pub fn delay_replies_to(&self, text: impl Into<String>, delay: Duration) {
+        self.shared
+            .change(|state| state.delays_by_client.insert(text.into(), delay));
     }
 
     /// Discards all bytes of the open and new connections that have `text` in their first requests,

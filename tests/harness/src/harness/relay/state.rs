@@ -32,8 +32,8 @@ pub(super) struct State {
     pub(super) exchanges: usize,
     /// Ports in replies, and what replaces each. All ports of the harness have five digits.
     pub(super) ports: Vec<[Vec<u8>; 2]>,
-    /// The delay of the stream from a primary to its replicas.
-    pub(super) replication_delay: Duration,
+    /// Further delays of replies, each for the connections whose greeting has that text.
+    pub(super) delays_by_client: BTreeMap<String, Duration>,
     /// The connections whose [greeting](Connection::greeting) has one of these texts are silent.
     cut_off: Vec<String>,
     drop_replies: bool,
@@ -303,9 +303,12 @@ impl State {
             return self.request_rules;
         }
 
+        let greeting = self.open.get(&id).map_or("", |it| &it.greeting);
         let mut rules = self.reply_rules;
-        if self.open.get(&id).is_some_and(Connection::is_of_replica) {
-            rules.delay += self.replication_delay;
+        for (text, delay) in &self.delays_by_client {
+            if greeting.contains(text) {
+                rules.delay += *delay;
+            }
         }
         rules
     }
@@ -348,10 +351,6 @@ impl Connection {
             Direction::Requests => &mut self.requests,
             Direction::Replies => &mut self.replies,
         }
-    }
-
-    fn is_of_replica(&self) -> bool {
-        self.greeting.contains("PSYNC")
     }
 
     fn silence(&mut self) {

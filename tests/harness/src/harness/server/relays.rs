@@ -1,5 +1,7 @@
 //! The relays through which all other programs reach a server.
 
+use std::time::Duration;
+
 use super::Server;
 use crate::harness::relay::Relay;
 use crate::harness::util::ports::{CLUSTER_BUS, free_port};
@@ -55,15 +57,19 @@ impl Server {
         &self.relays().commands
     }
 
+    /// Delays what a relayed primary sends to one of its replicas.
+    pub fn delay_replica(&self, replica: &Self, delay: Duration) {
+        self.relay().delay_replies_to(handshake_of(replica), delay);
+    }
+
     /// Cuts off the member of its cluster that has this id, which is in each message of the bus.
     pub(in crate::harness) fn cut_off_member(&self, id: &str) {
         self.relays().cluster_bus.cut_off(id);
     }
 
-    /// Cuts off a replica, which names its port in its handshake.
+    /// Cuts off a replica.
     pub(in crate::harness) fn cut_off_replica(&self, replica: &Self) {
-        let handshake = format!("listening-port\r\n$5\r\n{}\r\n", replica.public_port());
-        self.relay().cut_off(handshake);
+        self.relay().cut_off(handshake_of(replica));
     }
 
     /// Cuts off the clients that log in as this user.
@@ -75,4 +81,9 @@ impl Server {
     fn relays(&self) -> &Relays {
         self.relays.as_ref().expect("a server built with `relayed`")
     }
+}
+
+/// Returns the part of a replica's handshake in which it names its port.
+fn handshake_of(replica: &Server) -> String {
+    format!("listening-port\r\n$5\r\n{}\r\n", replica.public_port())
 }
