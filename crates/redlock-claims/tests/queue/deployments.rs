@@ -180,9 +180,10 @@ async fn use_all_calls(servers: &[Server], url: &str, name: &str, further: &str)
             .query(&mut server.connection())
             .unwrap();
 
-        // The restart guard tries `INFO`, and works without it.
-        let info = redis::Value::BulkString(b"info".into());
-        assert!(refused.iter().all(|it| it["object"] == info), "{refused:?}");
+        // A dial tries `INFO`, and then counts the replicas with `WAIT`. Queues work without both.
+        let optional = ["info", "wait"].map(|name| redis::Value::BulkString(name.into()));
+        let are_optional = refused.iter().all(|it| optional.contains(&it["object"]));
+        assert!(are_optional, "{refused:?}");
     }
 }
 

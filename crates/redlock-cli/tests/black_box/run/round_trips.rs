@@ -61,9 +61,9 @@ fn servers_without_compare_commands_need_two_scripts_and_keep_no_key() {
                 .unwrap();
             assert!(status.success(), "{refuses:?}: {status}");
             assert_eq!(server.keys(), [""; 0], "{refuses:?}");
-            // The query of the restart guard comes before these.
+            // The query of the restart guard and the count of the replicas come before these.
             let calls = server.calls();
-            let is_query = |name: &String| name == "INFO" || name == "EVALSHA";
+            let is_query = |name: &String| matches!(&**name, "INFO" | "EVALSHA" | "WAIT");
             let after_query = calls.rsplit(is_query).next().unwrap();
             assert_eq!(after_query, ["EVAL", "EVAL"], "{refuses:?}: {calls:?}");
         }
