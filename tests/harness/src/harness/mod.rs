@@ -13,6 +13,7 @@
 //! | a fault of the network | a [`Relay`] in front of a node |
 //! | a replica that lags, or a partition of a cluster | [`ServerBuilder::relayed`], then [`Relay::delay_replication`] or [`Cluster::partition`] |
 //! | a replica that loads its copy for long | [`Server::resynchronize_slowly`] |
+//! | one address that leads to each server that is a primary | [`HaProxy`] |
 //! | the commands that a server executes | a [`Monitor`] |
 //! | a link with a low rate | a [`NarrowLink`] |
 //! | a resolver that is slow or away | [`Dns::in_namespace`] |
@@ -91,7 +92,8 @@ pub use primary::{Primary, url_encoded};
 pub use relay::narrow_link::NarrowLink;
 pub use relay::{Cut, Relay};
 pub use server::{
-    Monitor, Need, Server, ServerBuilder, pg_ctl, promtool, service_program, system_program,
+    HaProxy, Monitor, Need, Server, ServerBuilder, pg_ctl, promtool, service_program,
+    system_program,
 };
 pub use util::clock::{HANG_LIMIT, Stopwatch, wait_until};
 pub use util::namespace::dns::{Dns, DnsAnswer};

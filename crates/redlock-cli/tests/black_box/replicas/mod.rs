@@ -1,9 +1,12 @@
-//! Tests of the library and the program on a primary whose replicas are late, hidden or cut off.
+//! Tests of the library and the program on a primary whose replicas are late, hidden, cut off or
+//! promoted.
 //!
 //! The servers have their default timeouts. The clients have them only in the long form, because a
 //! busy machine exceeds the default of 500 ms for a reply.
 
+mod haproxy;
 mod hidden;
 mod late;
+mod old_primary;
 mod partition;
 mod support;

@@ -63,10 +63,7 @@ static CATALOGUE: [&Entry; 7] = [
     },
     &Entry {
         name: "haproxy",
-        source: Source::System(SystemProgram {
-            name: "haproxy",
-            packages: &["haproxy"],
-        }),
+        source: Source::System(HAPROXY),
         kind: EntryKind::Proxy,
     },
     &Entry {
@@ -96,6 +93,12 @@ pub(super) const VALKEY: SystemProgram = SystemProgram {
 pub(super) const ETCD: SystemProgram = SystemProgram {
     name: "etcd",
     packages: &["etcd-server", "etcd-client"],
+};
+
+/// Follows the primary in the tests of failovers behind one address.
+pub(super) const HAPROXY: SystemProgram = SystemProgram {
+    name: "haproxy",
+    packages: &["haproxy"],
 };
 
 /// Checks the metrics and alerts of the example service.

@@ -12,7 +12,7 @@ use std::env;
 use std::path::PathBuf;
 
 pub(crate) use cache::Cache;
-use catalogue::{DEFAULT_VALKEY, ETCD, POSTGRES, PROMTOOL, REDIS, SERVICES, VALKEY};
+use catalogue::{DEFAULT_VALKEY, ETCD, HAPROXY, POSTGRES, PROMTOOL, REDIS, SERVICES, VALKEY};
 pub(crate) use catalogue::{Entry, EntryKind, select};
 pub(crate) use conda::install as conda_install;
 pub(crate) use program::Program;
@@ -60,11 +60,17 @@ pub(crate) fn provide_etcd() -> Result<Program, String> {
     ETCD.provide_unless_named("REDLOCK_ETCD_SERVER")
 }
 
+/// Finds or fetches HAProxy.
+pub(crate) fn provide_haproxy() -> Result<Program, String> {
+    HAPROXY.provide()
+}
+
 /// Finds or fetches all programs that `cargo test --workspace` needs, and lists them.
 pub(crate) fn provide_for_workspace() -> Result<(), String> {
     report(&[
         ("redis", REDIS.provide_unless_named("REDLOCK_REDIS_SERVER")),
         ("etcd", provide_etcd()),
+        ("haproxy", provide_haproxy()),
         ("postgresql", POSTGRES.provide()),
         ("promtool", PROMTOOL.provide()),
     ])

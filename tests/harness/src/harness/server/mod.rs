@@ -2,6 +2,7 @@
 
 mod builder;
 mod clock_shift;
+mod haproxy;
 mod monitor;
 mod needs;
 mod program;
@@ -19,6 +20,7 @@ use std::{fs, thread};
 
 pub use builder::ServerBuilder;
 use clock_shift::ClockShift;
+pub use haproxy::HaProxy;
 pub use monitor::Monitor;
 pub use needs::Need;
 pub(crate) use program::on_the_path_or_fetched;

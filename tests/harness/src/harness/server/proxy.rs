@@ -20,7 +20,7 @@ pub(super) struct Proxy {
 
 /// The proxies that the harness can start.
 #[derive(Clone, Copy)]
-enum Kind {
+pub(super) enum Kind {
     Envoy,
     HaProxy,
     Twemproxy,
@@ -35,15 +35,22 @@ impl Proxy {
     #[track_caller]
     pub(super) fn of_the_environment(target: u16) -> Option<Self> {
         let program = env::var_os("REDLOCK_REDIS_PROXY").filter(|program| !program.is_empty())?;
+        let configure = |kind: Kind, port| kind.configuration(port, target);
+        Some(Self::on_a_free_port(&program, configure))
+    }
+
+    /// Starts a proxy program with the configuration that `configure` returns for its port.
+    ///
+    /// # Panics
+    /// If it does not start, with its output.
+    #[track_caller]
+    pub(super) fn on_a_free_port(program: &OsStr, configure: impl Fn(Kind, u16) -> String) -> Self {
         for _ in 0..ATTEMPTS {
-            match Self::start(&program, free_port(), target) {
-                Ok(proxy) => return Some(proxy),
+            match Self::start(program, free_port(), &configure) {
+                Ok(proxy) => return proxy,
                 // Another process has taken the port. Try the next one.
                 Err(log) if log.to_lowercase().contains("address already in use") => {}
-                Err(log) => panic!(
-                    "REDLOCK_REDIS_PROXY {}: {log}",
-                    Path::new(&program).display()
-                ),
+                Err(log) => panic!("the proxy {}: {log}", program.display()),
             }
         }
         panic!("{ATTEMPTS} ports, and each was taken by another process");
@@ -54,7 +61,11 @@ impl Proxy {
         &self.address
     }
 
-    fn start(program: &OsStr, port: u16, target: u16) -> Result<Self, String> {
+    fn start(
+        program: &OsStr,
+        port: u16,
+        configure: impl Fn(Kind, u16) -> String,
+    ) -> Result<Self, String> {
         let kind = Kind::of(program)?;
         let dir = server_folder();
         // Envoy tells the format by the ending.
@@ -62,7 +73,7 @@ impl Proxy {
         let mut supervisor = Supervisor::new(&dir, program, &kind.arguments(&config, &dir));
         // The supervisor replies after it has created the directory.
         supervisor.is_alive();
-        fs::write(&config, kind.configuration(port, target)).map_err(|error| error.to_string())?;
+        fs::write(&config, configure(kind, port)).map_err(|error| error.to_string())?;
         supervisor.start();
         let (address, watch) = (format!("127.0.0.1:{port}"), Stopwatch::start());
         loop {
