@@ -155,8 +155,9 @@ async fn play(servers: &Deployment, fault: Fault) {
     let (queue, claim) = scene.queue_with_a_claim().await;
 
     let warnings = Warnings::record();
-    let monitor = Monitor::start(servers.primary());
     fault.begin(servers);
+    // The primary would need seconds to print the writes that cause a resynchronization.
+    let monitor = Monitor::start(servers.primary());
     let programs = Programs::start(&servers.url());
 
     let new_manager = manager(&servers.url());
