@@ -11,6 +11,7 @@ use crate::choices::{Choices, Millis, duration};
 use crate::clients::steady::Habit;
 use crate::coverage::{changed_settings, listed};
 use crate::defaults::faults::{FaultGroup, ServerFault};
+use crate::world::replica::REPLICATION_TIMEOUT;
 use crate::world::sentinel::SentinelAccess;
 use crate::world::slowness::Slowness;
 
@@ -42,6 +43,10 @@ pub(crate) struct Scenario {
     pub(crate) has_replicas: bool,
     /// With `has_replicas`, each server has another one, which must confirm too. It is never behind, and never promoted.
     pub(crate) has_second_replica: bool,
+    /// After this silence a primary drops a replica: its `repl-timeout`.
+    pub(crate) replication_timeout: Millis,
+    /// Otherwise the user may not send `INFO`.
+    pub(crate) has_info: bool,
     /// Otherwise the servers refuse scripts, and have the commands of Valkey 9 that compare.
     pub(crate) has_scripts: bool,
     /// Servers report an expired key only when a command touches it, as they do among many keys.
@@ -216,6 +221,8 @@ impl Scenario {
             restart_guard,
             has_replicas,
             has_second_replica: seed % 20 >= 10,
+            replication_timeout: REPLICATION_TIMEOUT,
+            has_info: true,
             has_scripts,
             expires_lazily: seed.is_multiple_of(4),
             splits_bytes: choices.one_in(8),
@@ -390,6 +397,8 @@ impl fmt::Display for Scenario {
         )?;
         if let Some(group) = self.fault_group {
             writeln!(f, "default settings, {group:?}: {:?}", self.server_faults)?;
+            let (second, info) = (self.has_second_replica, self.has_info);
+            writeln!(f, "second replica: {second}, INFO: {info}")?;
         }
         writeln!(f, "{:?}", self.slowness)?;
         for (

@@ -24,6 +24,21 @@ impl State {
         self.require("deadline", is_in_time, message);
     }
 
+    /// Checks a write that has just ended, and that has no limit of its caller. It waits for a late
+    /// replica.
+    pub(crate) fn check_write_duration(
+        &mut self,
+        client: usize,
+        what: &str,
+        begun: Millis,
+        bound: Millis,
+    ) {
+        let wait = self
+            .unconfirmed_until
+            .saturating_sub(begun.max(self.delayed_until));
+        self.check_duration(client, what, begun, wait + bound);
+    }
+
     /// Checks a `close` that has just ended. It goes on while replies come, which it looks for ten times in a timeout.
     pub(crate) fn check_close_duration(&mut self, client: usize, begun: Millis, timeout: Millis) {
         let last_reply = self
@@ -98,7 +113,11 @@ impl State {
         if matches!(call.mode, Mode::Acquire | Mode::Run) {
             bound = self.with_wait_for_leader(call.client, call.begun, bound);
         }
-        self.check_duration(call.client, "acquire", call.begun, bound);
+        if matches!(call.mode, Mode::AcquireWithin(_)) {
+            self.check_duration(call.client, "acquire", call.begun, bound);
+        } else {
+            self.check_write_duration(call.client, "acquire", call.begun, bound);
+        }
     }
 
     /// Checks that the acquire of a lease has gone to each node that the client can reach. Call it before the release.

@@ -5,7 +5,7 @@ use redlock_core::{
     QuorumError, Renewal, Token,
 };
 
-use super::call::{Call, LockKind, overlap};
+use super::call::{Call, LockKind, Mode, overlap};
 use crate::choices::{Millis, millis};
 use crate::coverage::Situation;
 use crate::defaults::faults::FaultGroup;
@@ -25,7 +25,8 @@ impl State {
             }
             Error::LockLost(_) if call.ticket.is_some() => self.check_ticket_refused(call),
             Error::NotAcquired(failure) => {
-                self.check_faults(call.client, call.begun, &failure.quorum);
+                let is_unconfirmed = self.may_be_unconfirmed_at_limit(call);
+                self.check_faults(call, &failure.quorum, is_unconfirmed);
                 self.check_votes(call, failure);
                 self.check_reason(call, failure);
             }
@@ -81,7 +82,7 @@ impl State {
             }
         };
         self.count(situation.name());
-        self.check_faults(call.client, call.begun, report);
+        self.check_faults(call, report, false);
         let has_cause = self.disturbed_nodes(call.client, call.begun) > 0
             || self.closed_at[call.client].is_some()
             || self.now >= valid_until;
@@ -147,7 +148,8 @@ impl State {
     }
 
     /// Checks that a report blames only nodes that had a fault, and for no fault that these servers cannot have.
-    fn check_faults(&mut self, client: usize, since: Millis, report: &QuorumError) {
+    fn check_faults(&mut self, call: &Call, report: &QuorumError, is_unconfirmed: bool) {
+        let (client, since) = (call.client, call.begun);
         for (node, reported) in report.nodes.iter().enumerate() {
             let Outcome::Fault(fault) = &reported.outcome else {
                 continue;
@@ -166,7 +168,7 @@ impl State {
                 }
                 CauseKind::NotReplicated => {
                     self.count(Situation::NotReplicated.name());
-                    self.is_disturbed(client, node, since)
+                    is_unconfirmed || self.is_disturbed(client, node, since)
                 }
                 CauseKind::Evicting => {
                     self.count(Situation::Evicting.name());
@@ -245,8 +247,9 @@ impl State {
         let refusals = self.count_nodes(refuses);
         let is_not_counted = |node: usize| matches!(&failure.quorum.nodes[node].outcome, Outcome::Fault(it) if it.cause().kind() == CauseKind::NotCounted);
         let disturbed = self.count_nodes(|node| {
-            is_not_counted(node)
-                || !refuses(node) && self.is_disturbed(call.client, node, call.begun)
+            let has_fault = self.is_disturbed(call.client, node, call.begun)
+                || self.may_be_unconfirmed_at_limit(call);
+            is_not_counted(node) || !refuses(node) && has_fault
         });
         let reason = match failure.reason {
             NotAcquiredReason::WaitedInVain { seen } => Obstacle::into(seen),
@@ -281,6 +284,14 @@ impl State {
             call.client
         );
         self.require(check, is_true, message);
+    }
+
+    /// Returns whether an acquire has reached the limit of its caller, and a replica was late.
+    fn may_be_unconfirmed_at_limit(&self, call: &Call) -> bool {
+        let Mode::AcquireWithin(patience) = call.mode else {
+            return false;
+        };
+        call.begun < self.unconfirmed_until && self.now >= call.begun + patience
     }
 
     /// Returns the acquires that may belong to this call. Those of other callers of its manager look the same.

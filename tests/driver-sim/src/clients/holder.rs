@@ -267,9 +267,12 @@ impl Holder {
             .for_each(|(_, valid_until)| *valid_until = least.min(*valid_until));
         let extended = extend(ttl).await;
         // It may wait for a renewal first.
-        self.world
-            .state()
-            .check_duration(self.call.client, "extension", begun, 2 * self.timeout());
+        self.world.state().check_write_duration(
+            self.call.client,
+            "extension",
+            begun,
+            2 * self.timeout(),
+        );
         if let Err(failure) = extended {
             self.fail(&failure);
         }

@@ -5,7 +5,6 @@
 use redlock_core::RestartGuard;
 
 use super::Workload;
-use super::gaps::Gap;
 use crate::choices::{Choices, Millis, millis};
 use crate::coverage::listed;
 use crate::scenario::NodeFault;
@@ -56,6 +55,9 @@ pub(crate) const GUARD: Millis = millis(RestartGuard::DURATION);
 
 /// A client with a plain URL waits for a silent replica for 7 s. A failover must come sooner.
 const LONGEST_FAILOVER: Millis = 5_000;
+
+/// It outlasts the default ttl.
+const LONG_REPLICA_FAULT: Millis = 40_000;
 
 impl FaultGroup {
     pub(super) const ALL: [Self; 4] = [
@@ -149,12 +151,18 @@ async fn play(world: &World, fault: ServerFault, choices: &mut Choices) {
         }
         ServerFault::Failover => fail_over(world, span.min(LONGEST_FAILOVER), choices).await,
         ServerFault::ReplicaLags => {
-            let lag = choices.one_of(&[20, 200, 700, 3_000]);
-            disturb_replica(world, ReplicaState::Lagging(lag), span).await;
+            let lag = choices.one_of(&[20, 200, 700, 3_000, 20_000]);
+            disturb_replica(world, ReplicaState::Lagging(lag), span, choices).await;
         }
-        ServerFault::ReplicaLoads => disturb_replica(world, ReplicaState::Loading, span).await,
-        ServerFault::ReplicaFreezes => disturb_replica(world, ReplicaState::Frozen, span).await,
-        ServerFault::ReplicaVanishes => disturb_replica(world, ReplicaState::Gone, span).await,
+        ServerFault::ReplicaLoads => {
+            disturb_replica(world, ReplicaState::Loading, span, choices).await;
+        }
+        ServerFault::ReplicaFreezes => {
+            disturb_replica(world, ReplicaState::Frozen, span, choices).await;
+        }
+        ServerFault::ReplicaVanishes => {
+            disturb_replica(world, ReplicaState::Gone, span, choices).await;
+        }
         ServerFault::CacheStaysFull => evict(world, 2 * world.scenario.ttl).await,
         ServerFault::CacheFillsBriefly => evict(world, span.min(1_000)).await,
         ServerFault::CacheIsNearlyFull => {
@@ -194,26 +202,20 @@ async fn fail_over(world: &World, span: Millis, choices: &mut Choices) {
     pause(span + 1).await;
 }
 
-/// Puts the replica into this state for `span`, and waits until each write needs it again.
-async fn disturb_replica(world: &World, replica_state: ReplicaState, span: Millis) {
-    let gap = match replica_state {
-        ReplicaState::Lagging(_) => Gap::LaggingReplica,
-        ReplicaState::Loading => Gap::LoadingReplica,
-        ReplicaState::Frozen | ReplicaState::Gone | ReplicaState::AwaitingPromotion => {
-            Gap::SilentReplica
-        }
-    };
-
+/// Puts the replica into this state for `span` or longer, and waits until each write needs it again.
+async fn disturb_replica(
+    world: &World,
+    replica_state: ReplicaState,
+    span: Millis,
+    choices: &mut Choices,
+) {
+    let span = choices.one_of(&[span, span, LONG_REPLICA_FAULT]);
     let (server, end) = (world.state().primary(), world.now() + span);
     {
         let mut state = world.state();
         state.disturb_replica(server, replica_state, span);
         state.faults_end_at = state.faults_end_at.max(end);
-
-        if gap.is_open() {
-            state.disturb_node(0, end);
-        }
-        state.expect_delays(end);
+        state.expect_late_confirmations(end);
     }
 
     while !world.state().has_healthy_replica(server) {

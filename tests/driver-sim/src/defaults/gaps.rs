@@ -4,25 +4,11 @@
 //! scenario must fail. To close a gap, delete its line in [`OPEN`], and then its variant.
 
 /// The gaps that the library has.
-const OPEN: &[Gap] = &[
-    Gap::LoadingReplica,
-    Gap::LaggingReplica,
-    Gap::SilentReplica,
-    Gap::ReplicaWithoutInfo,
-    Gap::DialBreaksTwice,
-];
+const OPEN: &[Gap] = &[Gap::DialBreaksTwice];
 
 /// A situation in which the default settings give two holders, lose a lease or fail a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Gap {
-    /// Calls wait and fail while the replica loads its copy.
-    LoadingReplica,
-    /// Calls fail while the replica is further behind than the operation timeout.
-    LaggingReplica,
-    /// Calls fail until a replica that is frozen or gone is ruled out.
-    SilentReplica,
-    /// The user may send `WAIT` but not `INFO`. No replica confirms, so a failover loses a lock.
-    ReplicaWithoutInfo,
     /// Two connections in a row break at the first `INFO` of a manager. It takes the server for a
     /// proxy, and asks again only after a minute. Until then no replica confirms.
     DialBreaksTwice,

@@ -167,6 +167,11 @@ fn restrict_to_group(
         scenario.command_faults.clear();
     }
 
+    if group == FaultGroup::Replicas {
+        scenario.has_second_replica = deployment == Deployment::Cluster && choices.one_in(2);
+        scenario.has_info = deployment != Deployment::Plain || !choices.one_in(4);
+    }
+
     // With this fault, a failover may follow right behind any write.
     if group == FaultGroup::Replicas && deployment == Deployment::Plain && choices.one_in(3) {
         scenario.node_faults.push(NodeFault::Failover);

@@ -22,6 +22,9 @@ listed! {
     }
 }
 
+/// The name of the only call that has a limit of its caller.
+const CLAIM_WITHIN: &str = "claim_within";
+
 /// An id and a payload. Each is sent once: the payload is 0 for an add, and 1 for an update.
 type Version = (String, u8);
 
@@ -240,7 +243,7 @@ impl Worker {
         let patience = self.choices.one_of(&[0, timeout / 2, 6 * timeout]);
         let claimed = self
             .call(
-                "claim",
+                CLAIM_WITHIN,
                 patience + timeout,
                 self.queue.claim_within(duration(patience)),
             )
@@ -301,7 +304,9 @@ impl Worker {
         call: impl Future<Output = Result<T, Error>>,
     ) -> Option<T> {
         let (client, begun) = (self.client, self.world.now());
-        let claim = (name == "claim").then(|| self.ledger().begin_claim(client, begun, bound));
+        let has_limit = name == CLAIM_WITHIN;
+        let is_claim = name == "claim" || has_limit;
+        let claim = is_claim.then(|| self.ledger().begin_claim(client, begun, bound));
         let result = call.await;
         if let Some(place) = claim {
             self.ledger().claims.get_mut(&client).unwrap()[place] = self.world.now();
@@ -320,7 +325,11 @@ impl Worker {
         } else {
             0
         };
-        state.check_duration(client, name, begun, bound + wait);
+        if has_limit {
+            state.check_duration(client, name, begun, bound + wait);
+        } else {
+            state.check_write_duration(client, name, begun, bound + wait);
+        }
         if may_lack_room && state.now > begun + bound + wait / 4 {
             state.count(HeldBack::Delayed.name());
         }
@@ -331,8 +340,13 @@ impl Worker {
                 state.require("refusal", may_lack_room, format_args!("{text}"));
             }
 
-            let has_reason = state.closed_at[client].is_some()
-                || (error.is_transient() && state.is_disturbed(client, 0, begun));
+            // The bound of such a call is its limit and one operation timeout.
+            let is_at_limit = has_limit && state.now + self.world.scenario.timeout >= begun + bound;
+            let is_unconfirmed = is_at_limit && begun < state.unconfirmed_until;
+
+            let has_fault = is_unconfirmed || state.is_disturbed(client, 0, begun);
+            let has_reason =
+                state.closed_at[client].is_some() || (error.is_transient() && has_fault);
             state.require("error", has_reason, format_args!("{text}"));
         }
         result.ok()

@@ -99,6 +99,12 @@ impl History {
             .filter(|command| command.role == Role::Acquire && command.is_done)
     }
 
+    /// Counts the acquires that were sent from this time on, and have stored any token.
+    pub(crate) fn grants_since(&self, since: Millis) -> usize {
+        let grants = self.commands.keys().flat_map(|token| self.grants(*token));
+        grants.filter(|grant| grant.written_at >= since).count()
+    }
+
     /// Returns the token of the lease that has stored this value.
     pub(crate) fn origin(&self, value: Token) -> Token {
         self.replaced.get(&value).copied().unwrap_or(value)

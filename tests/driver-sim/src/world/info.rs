@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use redlock_tests::harness::bulk;
 
+use super::cluster::{SECOND_REPLICA, address_of};
 use super::protocol::array_of;
 use super::state::State;
 use crate::choices::Millis;
@@ -98,7 +99,7 @@ impl State {
         // The id changes with each restart and each promotion.
         let server = self.links[link].server;
         let restarts = self.servers[server].memory.restarts();
-        let promotions = self.replica_of(server).promotions();
+        let promotions = self.replica_known_to(server).promotions();
         let id = format!("{server}-{restarts}-{promotions}");
         format!("{text}master_replid:{id}\r\nmaster_repl_offset:{offset}\r\n")
     }
@@ -118,7 +119,7 @@ impl State {
 
         self.acknowledge_arrived_writes(server);
         Replication::Primary {
-            offset: self.replica_of(server).primary_offset(),
+            offset: self.replica_known_to(server).primary_offset(),
             replicas: self.listed_replicas(server),
         }
     }
@@ -132,10 +133,25 @@ impl State {
         }
 
         let (host, port) = if self.scenario.is_cluster {
-            super::cluster::address_of(server ^ 1)
+            address_of(server ^ 1)
         } else {
             (format!("replica{server}"), 6379)
         };
-        Vec::from_iter(self.replica_of(server).listed_as(host, port, self.now))
+        let replica = self.replica_known_to(server);
+
+        let mut listed = Vec::new();
+        if !self.has_dropped_replica(server) {
+            listed.extend(replica.listed_as(host, port, self.now));
+        }
+        if self.is_followed_by_second_member(server) {
+            let (host, port) = address_of(SECOND_REPLICA);
+            listed.push(ListedReplica {
+                host,
+                port,
+                offset: replica.primary_offset(),
+                silence: 0,
+            });
+        }
+        listed
     }
 }

@@ -219,10 +219,10 @@ impl State {
 
     fn serve(&mut self, link: usize) {
         let server = self.links[link].server;
-        let frozen_until = self.servers[server].frozen_until;
-        if self.now < frozen_until {
+        let stalled_until = self.stalled_until(link);
+        if self.now < stalled_until {
             // A server that goes on reads its connections in any order.
-            let at = frozen_until + self.choices.within(0..=3);
+            let at = stalled_until + self.choices.within(0..=3);
             return self.schedule(at, Event::Serve(link));
         }
         while self.links[link]
@@ -354,11 +354,16 @@ impl State {
         }
     }
 
+    /// Returns until when the server of a link is frozen, or behind a partition.
+    fn stalled_until(&self, link: usize) -> Millis {
+        let Link { client, server, .. } = self.links[link];
+        let frozen_until = self.servers[server].frozen_until;
+        frozen_until.max(self.separated_until(client, server))
+    }
+
     fn next_reply_at(&mut self, link: usize) -> Millis {
         // A frozen server sends its invalidations when it goes on.
-        let sent_at = self
-            .now
-            .max(self.servers[self.links[link].server].frozen_until);
+        let sent_at = self.now.max(self.stalled_until(link));
         let at = (sent_at + self.distance(link)).max(self.links[link].last_reply_at);
         self.links[link].last_reply_at = at;
         at

@@ -215,7 +215,12 @@ impl Simulated {
             self.world.state().resolve(host, *port)
         };
         self.world.state().on_contact(self.client, server);
-        if self.world.now() < self.world.state().servers[server].drops_connects_until {
+        let is_dropped = {
+            let state = self.world.state();
+            let separated_until = state.separated_until(self.client, server);
+            state.now < separated_until.max(state.servers[server].drops_connects_until)
+        };
+        if is_dropped {
             std::future::pending::<()>().await;
         }
         pause(2 * self.plan().distances[server]).await;

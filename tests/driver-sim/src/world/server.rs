@@ -335,9 +335,11 @@ impl State {
         } else {
             MemoryScript::of(script.overridden(arguments), None)
         };
-        if let MemoryScript::Override(Override::TakeOver(ticket)) = in_memory {
+        if let MemoryScript::Override(Override::TakeOver(ticket)) = in_memory
+            && let Some(lease) = self.history.leases.get_mut(&ticket)
+        {
             // A take-over that fails may free the resource.
-            self.history.leases.get_mut(&ticket).unwrap().kept_until = 0;
+            lease.kept_until = 0;
         }
         let memory = &mut self.servers[node].memory;
         let reply =

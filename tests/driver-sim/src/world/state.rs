@@ -9,6 +9,7 @@ use std::task::Waker;
 use redlock_core::{Instant, MemoryNode, Pttl, Token};
 
 use super::cache::Cache;
+use super::cluster::partition::Partition;
 use super::cluster::{Cluster, MEMBERS};
 use super::data_loss::Disk;
 use super::digest::{Digest, Traffic};
@@ -37,6 +38,8 @@ pub(crate) struct State {
     pub(crate) servers: Vec<Server>,
     /// Empty, unless the servers form clusters.
     pub(crate) clusters: Vec<Cluster>,
+    /// Set while some members of the first cluster are cut off from the others.
+    pub(super) partition: Option<Partition>,
     /// Set if the servers are those of pods, whose sentinels act by themselves.
     pub(super) pods: Option<Pods>,
     /// How often sentinels have replaced the primary.
@@ -46,6 +49,8 @@ pub(crate) struct State {
     pub(crate) is_operating: bool,
     /// Until when a failover or a blocked client can keep a call from ending.
     pub(crate) delayed_until: Millis,
+    /// Until when a late replica can keep a write without a limit from ending.
+    pub(crate) unconfirmed_until: Millis,
     /// For each client and server, until when a fault of that very server can explain a failure.
     pub(crate) faulty_until: Vec<Vec<Millis>>,
     /// For each client, until when its tasks do not run.
@@ -147,6 +152,7 @@ impl State {
             // An earlier client has left the mark of the restart guard.
             _ => Server {
                 scripts: vec![Script::Mark],
+                forbidden: if scenario.has_info { &[] } else { &["INFO"] },
                 ..Server::default()
             },
         };
@@ -155,11 +161,13 @@ impl State {
         Self {
             now: 0,
             servers: (0..servers).map(server).collect(),
+            partition: None,
             pods: None,
             failovers: 0,
             replicas: Replicas::default(),
             is_operating: false,
             delayed_until: 0,
+            unconfirmed_until: 0,
             faulty_until: vec![vec![0; servers]; scenario.clients.len()],
             blocked_until: vec![0; scenario.clients.len()],
             clusters: (0..clusters).map(|_| Cluster::default()).collect(),

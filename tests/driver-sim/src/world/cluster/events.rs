@@ -157,6 +157,13 @@ impl State {
     /// Notes that a client turns to a server. A client that was idle during a failover learns of it only when the failed
     /// member does not reply, so its time to find the new primary begins then.
     pub(crate) fn on_contact(&mut self, client: usize, server: usize) {
+        // The fault of a replica explains no failure.
+        let has_fault = self.replica_of(server).state(self.now).is_some();
+        let is_late_replica = has_fault && self.is_replica_in_cluster(server);
+        if is_late_replica && self.now < self.unconfirmed_until {
+            return;
+        }
+
         let until = self.servers[server]
             .frozen_until
             .max(self.servers[server].down_until);
@@ -169,7 +176,7 @@ impl State {
     }
 
     /// Gives the slots of a primary the keys of its replica.
-    fn lose_unconfirmed_writes(&mut self, primary: usize) {
+    pub(super) fn lose_unconfirmed_writes(&mut self, primary: usize) {
         let (replica, now, owners) = (
             self.promote(primary),
             self.instant(),

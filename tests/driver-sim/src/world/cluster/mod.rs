@@ -4,6 +4,7 @@
 //! first one. A key is at the primary of its slot, or during a move at one of two.
 
 pub(crate) mod events;
+pub(crate) mod partition;
 
 use std::collections::BTreeSet;
 
@@ -28,7 +29,11 @@ pub(crate) const TAGS: [(&str, u16); 4] = [
 pub(crate) const MEMBERS: usize = 8;
 
 /// After this silence the members take a replica for failed: the default `cluster-node-timeout`.
-const NODE_TIMEOUT: Millis = 15_000;
+pub(crate) const NODE_TIMEOUT: Millis = 15_000;
+
+/// With the default settings and `has_second_replica`, this member is a further replica of the
+/// first shard. It is never behind, and never promoted.
+pub(crate) const SECOND_REPLICA: usize = 7;
 
 pub(crate) struct Cluster {
     /// The primary of each tag.
@@ -130,10 +135,11 @@ impl State {
     /// Replies to a command as a member. Returns `None` if the server is to execute it as any other does.
     pub(super) fn execute_at_member(&mut self, link: usize, words: &[&str]) -> Option<String> {
         let server = self.links[link].server;
-        let shards_with_replica = match words {
-            ["CLUSTER", "SLOTS"] => self.shards_with_replica(server),
+        let replicas = match words {
+            ["CLUSTER", "SLOTS"] => self.replicas_in_map(server),
             _ => Vec::new(),
         };
+        let has_lost_majority = self.has_lost_majority(server);
         let cluster = self.clusters.get_mut(server / MEMBERS)?;
         let is_asking = std::mem::replace(&mut self.links[link].is_asking, words == ["ASKING"]);
         let ((host, _), member) = (address_of(server), server % MEMBERS);
@@ -155,9 +161,9 @@ impl State {
                     )
                 };
                 let range = |((_, slot), at): (_, usize)| {
-                    let replica = shards_with_replica[at / 2].then(|| address(at ^ 1));
+                    let replicas = replicas[at].iter().map(|it| address(*it));
                     let fields = [format!(":{slot}\r\n"), format!(":{slot}\r\n"), address(at)];
-                    array_of(fields.into_iter().chain(replica))
+                    array_of(fields.into_iter().chain(replicas))
                 };
                 let unknown = usize::from(cluster.unaware.contains(&member));
                 let ranges: String = TAGS
@@ -177,6 +183,9 @@ impl State {
             keys.iter().all(|key| tag_of(key) == tag),
             "the keys are in several slots: {keys:?}"
         );
+        if has_lost_majority {
+            return Some("-CLUSTERDOWN The cluster is down\r\n".to_owned());
+        }
         if tag == 0 && cluster.unaware.contains(&member) {
             return Some("-CLUSTERDOWN Hash slot not served\r\n".to_owned());
         }
@@ -206,24 +215,54 @@ impl State {
         self.clusters.first().map_or(0, |cluster| cluster.owners[0])
     }
 
-    /// Returns whether the other member of the server's shard is a primary.
+    /// Returns whether a member follows a primary, as far as it knows.
     pub(super) fn is_replica_in_cluster(&self, server: usize) -> bool {
+        if server == SECOND_REPLICA && self.has_second_member() {
+            return true;
+        }
+        if self.is_in_minority(server) {
+            return false;
+        }
+
         let other = (server % MEMBERS) ^ 1;
         let cluster = self.clusters.get(server / MEMBERS);
         cluster.is_some_and(|cluster| cluster.owners.contains(&other))
     }
 
-    /// Returns for each shard of the server's cluster whether `CLUSTER SLOTS` lists its replica.
-    fn shards_with_replica(&self, server: usize) -> Vec<bool> {
-        let is_listed = |primary| {
+    /// Returns whether [`SECOND_REPLICA`] gets the writes of this primary.
+    pub(super) fn is_followed_by_second_member(&self, primary: usize) -> bool {
+        let is_on_same_side = self.is_in_minority(primary) == self.is_in_minority(SECOND_REPLICA);
+        self.has_second_member() && self.shard_of(primary) == 0 && is_on_same_side
+    }
+
+    fn has_second_member(&self) -> bool {
+        let scenario = &self.scenario;
+        scenario.is_cluster && scenario.has_default_settings() && scenario.has_second_replica
+    }
+
+    /// Returns for each member which replicas this server lists with it in `CLUSTER SLOTS`.
+    fn replicas_in_map(&self, server: usize) -> Vec<Vec<usize>> {
+        // It takes a majority to mark a member as failed.
+        let knows_failures = !self.is_in_minority(server);
+        let has_second_failed = knows_failures && self.has_lost_majority(SECOND_REPLICA);
+
+        let replicas_of = |member: usize| {
+            let primary = self.node_of(server) + member;
             let replica = self.replica_of(primary);
             let is_loading = replica.state(self.now) == Some(ReplicaState::Loading);
             let silence = replica.silent_since(self.now).map_or(0, |at| self.now - at);
-            !is_loading && silence < NODE_TIMEOUT
-        };
+            let has_failed = knows_failures && silence >= NODE_TIMEOUT;
 
-        let first = self.node_of(server);
-        (first..first + MEMBERS).step_by(2).map(is_listed).collect()
+            let mut replicas = Vec::new();
+            if !is_loading && !has_failed {
+                replicas.push(member ^ 1);
+            }
+            if self.has_second_member() && self.shard_of(primary) == 0 && !has_second_failed {
+                replicas.push(SECOND_REPLICA);
+            }
+            replicas
+        };
+        (0..MEMBERS).map(replicas_of).collect()
     }
 
     /// Returns why a server does not execute a command on these keys, and the member that it names.

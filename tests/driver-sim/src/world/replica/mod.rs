@@ -7,7 +7,7 @@ use std::sync::Arc;
 use redlock_core::{MemoryNode, Token};
 
 pub(super) use self::stream::{FIRST_OFFSET, Snapshot};
-pub(crate) use self::stream::{Replica, ReplicaState};
+pub(crate) use self::stream::{REPLICATION_TIMEOUT, Replica, ReplicaState};
 use super::link::{Event, SentCommand};
 use super::protocol::{Readable, Script};
 use super::queue::find_script;
@@ -16,8 +16,8 @@ use crate::choices::Millis;
 use crate::coverage::Situation;
 use crate::scenario::NodeFault;
 
-/// No client goes on without a replica that is late for at most this long.
-const LONGEST_AWAITED_FAULT: Millis = 3_000;
+/// No client goes on without the only replica while that is at most this late.
+pub(crate) const LONGEST_AWAITED_LAG: Millis = 3_000;
 
 /// A client that has gone on without a replica lists the replicas again after this time.
 const LIST_INTERVAL: Millis = 8_000;
@@ -36,8 +36,25 @@ impl State {
         ));
         self.servers[shard].replica.begin_fault(state, now, end);
 
-        let has_no_data = matches!(state, ReplicaState::Loading | ReplicaState::Gone);
-        if has_no_data || span > LONGEST_AWAITED_FAULT {
+        // Clients of a cluster connect to its replicas too.
+        if self.scenario.is_cluster {
+            let member = &mut self.servers[server ^ 1];
+            match state {
+                ReplicaState::Loading => member.loading_until = end,
+                ReplicaState::Frozen => member.frozen_until = end,
+                ReplicaState::Gone => member.down_until = end,
+                ReplicaState::Lagging(_) | ReplicaState::AwaitingPromotion => {}
+            }
+        }
+
+        let may_be_ruled_out = match state {
+            ReplicaState::Loading | ReplicaState::Gone => true,
+            ReplicaState::Lagging(lag) => lag.min(span) > LONGEST_AWAITED_LAG,
+            ReplicaState::Frozen | ReplicaState::AwaitingPromotion => {
+                span > LONGEST_AWAITED_LAG || self.is_followed_by_second_member(server)
+            }
+        };
+        if may_be_ruled_out {
             let noticed_at = end + LIST_INTERVAL + self.scenario.timeout;
             self.servers[shard].replica.make_optional_until(noticed_at);
             self.schedule(noticed_at - 1, Event::Synchronize(server));
@@ -57,6 +74,11 @@ impl State {
         } else {
             replica.begin_fault(ReplicaState::Frozen, self.now, until);
         }
+
+        // With the setting `replicas`, a write fails at its operation timeout.
+        if self.scenario.has_default_settings() {
+            self.expect_late_confirmations(until);
+        }
     }
 
     /// Returns whether the replica of a server has no fault, and each write that counts.
@@ -64,8 +86,30 @@ impl State {
         self.replica_of(server).is_healthy(self.now)
     }
 
-    pub(super) fn replica_of(&self, server: usize) -> &Replica {
+    /// Returns the replica of the server's shard.
+    pub(crate) fn replica_of(&self, server: usize) -> &Replica {
         &self.servers[self.shard_of(server)].replica
+    }
+
+    /// Returns the replica as this server knows it. In a partition, a shard may have two primaries.
+    pub(super) fn replica_known_to(&self, server: usize) -> &Replica {
+        match self.former_replica_of(server) {
+            Some(former) => former,
+            None => self.replica_of(server),
+        }
+    }
+
+    /// Returns whether a primary has dropped its silent replica at `repl-timeout`.
+    pub(super) fn has_dropped_replica(&self, server: usize) -> bool {
+        let timeout = self.scenario.replication_timeout;
+        self.replica_known_to(server).is_dropped(self.now, timeout)
+    }
+
+    /// Notes that writes without a limit may wait for a replica until this time.
+    pub(crate) fn expect_late_confirmations(&mut self, until: Millis) {
+        self.unconfirmed_until = self.unconfirmed_until.max(until);
+        self.trouble(until);
+        self.review_waits();
     }
 
     /// Notes that a command has changed keys. A `WAIT` must follow, unless it is a release, which may have no caller.
@@ -210,7 +254,7 @@ impl State {
     /// default confirmation or stands in for a sentinel. Otherwise it is that of the setting
     /// `replicas`.
     fn is_check(&self, link: usize, next: usize) -> bool {
-        if self.scenario.has_replicas && self.follows_replicas(link) {
+        if self.follows_replicas(link) {
             return true;
         }
 
@@ -230,10 +274,19 @@ impl State {
 
     /// Returns when each replica of the server of a link has the writes of that link.
     fn confirmation_times(&self, link: usize) -> Vec<Millis> {
-        match self.scenario.sentinels {
-            Some(_) => self.confirmation_times_behind_sentinels(link),
-            None => vec![self.confirms_at(link)],
+        if self.scenario.sentinels.is_some() {
+            return self.confirmation_times_behind_sentinels(link);
         }
+
+        let server = self.links[link].server;
+        let mut times = Vec::new();
+        if self.scenario.has_replicas && !self.has_dropped_replica(server) {
+            times.push(self.confirms_at(link));
+        }
+        if self.is_followed_by_second_member(server) {
+            times.push(0);
+        }
+        times
     }
 
     /// Lets the replica catch up if it can. Returns whether it has all that this connection has written.
@@ -263,7 +316,7 @@ impl State {
 
     pub(super) fn confirms_at(&self, link: usize) -> Millis {
         let link = &self.links[link];
-        self.replica_of(link.server)
+        self.replica_known_to(link.server)
             .confirms_at(link.last_write.as_deref(), self.now)
     }
 

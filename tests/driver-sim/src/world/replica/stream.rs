@@ -10,7 +10,7 @@ use crate::world::info::ListedReplica;
 
 /// It is as far behind as Redis allows: it has the writes up to the last one that a `WAIT` or a
 /// list of replicas has confirmed.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Replica {
     confirmed: Arc<Snapshot>,
     /// The later writes, the oldest first.
@@ -57,8 +57,8 @@ pub(crate) struct Snapshot {
 /// The offset before the first write. Only a replica that loads its copy is at 0.
 pub(crate) const FIRST_OFFSET: u64 = 10;
 
-/// After this silence a primary drops a replica: the default `repl-timeout`.
-const REPLICATION_TIMEOUT: Millis = 60_000;
+/// The default `repl-timeout`.
+pub(crate) const REPLICATION_TIMEOUT: Millis = 60_000;
 
 impl Snapshot {
     /// Makes a write that no replica ever confirms.
@@ -112,7 +112,16 @@ impl Replica {
         }
     }
 
-    /// Returns its entry in the primary's list, unless it is not online.
+    /// Returns whether the primary has closed its connection, after a silence of `timeout`.
+    pub(in crate::world) fn is_dropped(&self, now: Millis, timeout: Millis) -> bool {
+        let is_silent = matches!(
+            self.state(now),
+            Some(ReplicaState::Frozen | ReplicaState::AwaitingPromotion)
+        );
+        is_silent && self.fault.is_some_and(|it| now > it.since + timeout)
+    }
+
+    /// Returns its entry in the primary's list, unless it has closed its connection.
     pub(in crate::world) fn listed_as(
         &self,
         host: String,
@@ -131,7 +140,7 @@ impl Replica {
             Some(ReplicaState::Gone) => return None,
         };
 
-        (silence <= REPLICATION_TIMEOUT).then_some(ListedReplica {
+        Some(ListedReplica {
             host,
             port,
             offset,
@@ -165,7 +174,12 @@ impl Replica {
 
 /// Changes.
 impl Replica {
-    pub(super) const fn begin_fault(&mut self, state: ReplicaState, since: Millis, until: Millis) {
+    pub(in crate::world) const fn begin_fault(
+        &mut self,
+        state: ReplicaState,
+        since: Millis,
+        until: Millis,
+    ) {
         self.fault = Some(Fault {
             state,
             since,
@@ -173,7 +187,7 @@ impl Replica {
         });
     }
 
-    pub(super) const fn make_optional_until(&mut self, end: Millis) {
+    pub(in crate::world) const fn make_optional_until(&mut self, end: Millis) {
         self.optional_until = end;
     }
 

@@ -107,8 +107,11 @@ impl State {
             None => Some(spare_at(replica.primary_offset(), 0)),
         };
 
-        let candidate = candidate.filter(|_| self.has_candidate(server));
-        let spare = spare.filter(|_| self.has_spare(server));
+        let is_dropped = self.has_dropped_replica(server);
+        let is_spare_dropped = is_dropped && self.has_spare_like_candidate(server);
+
+        let candidate = candidate.filter(|_| self.has_candidate(server) && !is_dropped);
+        let spare = spare.filter(|_| self.has_spare(server) && !is_spare_dropped);
         candidate.into_iter().chain(spare).collect()
     }
 

@@ -1,5 +1,8 @@
 //! Plays fixed scenarios with the default settings. That of a gap must fail while the gap is open.
 
+mod late_replica;
+mod partition;
+
 use std::fmt::Debug;
 
 use futures_util::future::join;
@@ -15,12 +18,11 @@ use crate::scenario::{ConnectionKind, NodeFault, Scenario};
 use crate::world::cache::{Policy, WITH_ROOM};
 use crate::world::handle::{World, pause};
 use crate::world::queue::NAME;
-use crate::world::replica::ReplicaState;
 use crate::world::runtime::{Simulated, manager};
 
 #[test]
 fn crash_gives_no_item_to_two_workers() {
-    play_everywhere(None, async |world, server| {
+    play_everywhere(async |world, server| {
         let [first, second] = [0, 1].map(|it| Claims::new(&manager(&world, it), NAME).unwrap());
         first.add("item", "").await.unwrap();
         world.state().take_snapshot(server);
@@ -38,7 +40,7 @@ fn crash_gives_no_item_to_two_workers() {
 
 #[test]
 fn crash_with_the_key_of_an_earlier_holder_costs_no_lease() {
-    play_everywhere(None, async |world, server| {
+    play_everywhere(async |world, server| {
         let [first, second] = [0, 1].map(|client| lock(&world, client));
         let earlier = first.acquire().await.unwrap();
         world.state().take_snapshot(server);
@@ -58,7 +60,7 @@ fn crash_with_the_key_of_an_earlier_holder_costs_no_lease() {
 
 #[test]
 fn new_process_is_no_second_holder_after_a_short_eviction() {
-    play_everywhere(None, async |world, server| {
+    play_everywhere(async |world, server| {
         world.state().limit_memory(Policy::VolatileLru);
         let lease = lock(&world, 0).acquire().await.unwrap();
         evict_for_a_second(&world, server).await;
@@ -69,7 +71,7 @@ fn new_process_is_no_second_holder_after_a_short_eviction() {
 
 #[test]
 fn waiter_with_a_short_ttl_is_no_second_holder_after_a_short_eviction() {
-    play_everywhere(None, async |world, server| {
+    play_everywhere(async |world, server| {
         world.state().limit_memory(Policy::VolatileLru);
         let lease = lock(&world, 0).acquire().await.unwrap();
 
@@ -88,7 +90,7 @@ fn waiter_with_a_short_ttl_is_no_second_holder_after_a_short_eviction() {
 
 #[test]
 fn holder_is_told_of_a_flush_within_a_second() {
-    play_everywhere(None, async |world, server| {
+    play_everywhere(async |world, server| {
         let lease = lock(&world, 0).acquire().await.unwrap();
         pause(1_000).await;
 
@@ -102,7 +104,7 @@ fn holder_is_told_of_a_flush_within_a_second() {
 
 #[test]
 fn cache_is_not_refused_for_an_eviction_that_is_long_over() {
-    play_everywhere(None, async |world, server| {
+    play_everywhere(async |world, server| {
         world.state().limit_memory(Policy::VolatileLru);
         let lock = lock(&world, 0);
         lock.acquire().await.unwrap().release().await.unwrap();
@@ -116,7 +118,7 @@ fn cache_is_not_refused_for_an_eviction_that_is_long_over() {
 
 #[test]
 fn nearly_full_cache_that_has_never_evicted_is_not_refused() {
-    play_everywhere(None, async |world, server| {
+    play_everywhere(async |world, server| {
         world.state().limit_memory(Policy::AllKeysLru);
         world.state().fill_cache(server, 91);
 
@@ -128,62 +130,12 @@ fn nearly_full_cache_that_has_never_evicted_is_not_refused() {
 }
 
 #[test]
-fn replica_that_loads_its_copy_holds_nothing_up() {
-    play_everywhere(
-        Some((Gap::LoadingReplica, "progress")),
-        async |world, server| {
-            let lease = lock(&world, 0).acquire().await.unwrap();
-            let (state, span) = (ReplicaState::Loading, 40_000);
-            world.state().disturb_replica(server, state, span);
-
-            let other = manager(&world, 1).lock("{a}other");
-            let begun = world.now();
-            require_ok(&world, other.try_acquire().await);
-            require(&world, "progress", world.now() < begun + 2_000);
-
-            pause(span).await;
-            require(&world, "lost", lease.is_valid());
-        },
-    );
-}
-
-#[test]
-fn lagging_replica_fails_no_call() {
-    play_everywhere(
-        Some((Gap::LaggingReplica, "progress")),
-        async |world, server| {
-            for lag in [700, 3_000] {
-                cycle_with_replica(&world, server, ReplicaState::Lagging(lag)).await;
-
-                while !world.state().has_healthy_replica(server) {
-                    pause(1_000).await;
-                }
-            }
-        },
-    );
-}
-
-#[test]
-fn frozen_replica_fails_no_call() {
-    play_everywhere(
-        Some((Gap::SilentReplica, "progress")),
-        async |world, server| {
-            cycle_with_replica(&world, server, ReplicaState::Frozen).await;
-        },
-    );
-}
-
-#[test]
 fn replica_confirms_for_a_user_without_info() {
-    play(
-        Some((Gap::ReplicaWithoutInfo, "exclusion")),
-        &[Deployment::Plain],
-        async |world, server| {
-            world.state().servers[server].forbidden = &["INFO"];
+    play(None, &[Deployment::Plain], async |world, server| {
+        world.state().servers[server].forbidden = &["INFO"];
 
-            acquire_in_failover(&world, &lock(&world, 0)).await;
-        },
-    );
+        acquire_in_failover(&world, &lock(&world, 0)).await;
+    });
 }
 
 #[test]
@@ -243,19 +195,6 @@ async fn acquire_in_failover(world: &World, first: &Lock<Simulated>) {
     require(world, "progress", holders > 0);
 }
 
-/// Acquires, extends and releases a lease, while the replica is in this state.
-async fn cycle_with_replica(world: &World, server: usize, state: ReplicaState) {
-    let lock = lock(world, 0);
-    lock.acquire().await.unwrap().release().await.unwrap();
-    world.state().disturb_replica(server, state, 60_000);
-
-    let Some(lease) = require_ok(world, lock.try_acquire().await) else {
-        return;
-    };
-    require_ok(world, lease.extend(duration(world.scenario.ttl)).await);
-    require_ok(world, lease.release().await);
-}
-
 /// Requires that a rival gets the lock in time, and only when the `first` lease has ended.
 async fn acquire_as_only_holder(
     world: &World,
@@ -294,11 +233,11 @@ fn require_ok<T>(world: &World, result: Result<T, impl Debug>) -> Option<T> {
     result.ok()
 }
 
-fn play_everywhere<F>(gap: Option<(Gap, &str)>, test: impl Fn(World, usize) -> F)
+fn play_everywhere<F>(test: impl Fn(World, usize) -> F)
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    play(gap, &Deployment::ALL, test);
+    play(None, &Deployment::ALL, test);
 }
 
 /// Runs a test, which gets the number of the primary. While its gap is open, it must fail the check
@@ -332,6 +271,34 @@ where
         gap.is_some(),
         "{gap:?} is closed, and listed as open"
     );
+}
+
+/// Runs a test for each case, in the scenario of that case. Fails with all violations, and with the
+/// trace of the first.
+fn play_cases<C: Copy + Debug, F>(
+    cases: impl IntoIterator<Item = C>,
+    scenario: impl Fn(C, &mut Choices) -> Scenario,
+    test: impl Fn(World, C) -> F,
+) where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let run = |case, traces| {
+        let mut choices = Choices::new(0);
+        let scenario = scenario(case, &mut choices);
+        simulate(scenario, choices, traces, |world, _| test(world, case))
+    };
+
+    let mut first_trace = None;
+    let mut violations = Vec::new();
+    for case in cases {
+        if let Some((check, message)) = run(case, false).violation {
+            violations.push(format!("{case:?}: {check} {message}"));
+            first_trace = first_trace.or_else(|| run(case, true).trace);
+        }
+    }
+
+    let trace = first_trace.unwrap_or_default();
+    assert!(violations.is_empty(), "{trace}\n{}", violations.join("\n"));
 }
 
 /// Makes a scenario without random faults, with one primary, its replica and two clients.

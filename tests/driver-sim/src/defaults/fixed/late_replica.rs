@@ -1,0 +1,425 @@
+//! Makes calls while a replica loads its copy, lags or is frozen. They wait, and none fails.
+
+use std::fmt::Debug;
+
+use futures_util::future::join;
+use redlock_claims::Claims;
+use redlock_driver::{Lease, Locks};
+
+use super::{calm_scenario, lock, play_cases, require, require_ok};
+use crate::choices::{Choices, Millis, duration, millis};
+use crate::defaults::Deployment;
+use crate::scenario::Scenario;
+use crate::world::cluster::NODE_TIMEOUT;
+use crate::world::handle::{World, pause};
+use crate::world::queue::NAME;
+use crate::world::replica::{LONGEST_AWAITED_LAG, ReplicaState};
+use crate::world::runtime::{Simulated, manager};
+
+#[test]
+fn each_write_waits_for_a_late_replica() {
+    let writes = |case| WRITES.map(|write| (case, write));
+
+    play_cases(
+        Case::all().flat_map(writes),
+        |(case, _), choices| case.scenario(choices),
+        async |world, (case, write)| _ = case.write(&world, write).await,
+    );
+}
+
+#[test]
+fn lease_is_kept_and_no_call_fails_while_a_replica_is_late() {
+    play_cases(Case::all(), Case::scenario, async |world, case| {
+        let manager = manager(&world, 0);
+        let held = manager.lock("{a}held").acquire().await.unwrap();
+
+        // The calls go on when the replica is back, which makes it confirm again.
+        let end = world.now() + case.span() + 10_000;
+        case.begin(&world);
+
+        let lock = manager.lock("{a}job");
+        while world.now() < end {
+            if let Some(lease) = case.in_time(&world, lock.try_acquire()).await {
+                require_ok(&world, lease.release().await);
+            }
+
+            require(&world, "lost", held.is_valid());
+            pause(900).await;
+        }
+
+        let lease = require_ok(&world, lock.try_acquire().await);
+        require(
+            &world,
+            "backing",
+            lease.is_some_and(|it| is_copied(&world, &it)),
+        );
+        require_ok(&world, held.release().await);
+    });
+}
+
+#[test]
+fn lease_of_an_idle_manager_is_kept_while_a_replica_is_late() {
+    play_cases(Case::all(), Case::scenario, async |world, case| {
+        let lease = lock(&world, 0).acquire().await.unwrap();
+        case.begin(&world);
+
+        pause(case.span() + world.scenario.ttl).await;
+        require(&world, "lost", lease.is_valid());
+        require_ok(&world, lease.release().await);
+    });
+}
+
+#[test]
+fn probe_passes_while_a_replica_is_late() {
+    play_cases(Case::all(), Case::scenario, async |world, case| {
+        let (manager, resource) = (manager(&world, 0), world.scenario.resources[0]);
+        manager.probe(resource).await.unwrap();
+        case.begin(&world);
+
+        let begun = world.now();
+        let health = require_ok(&world, manager.probe(resource).await);
+        require(&world, "health", health.is_some_and(|it| it.is_usable()));
+        require(
+            &world,
+            "deadline",
+            world.now() <= begun + world.scenario.timeout,
+        );
+    });
+}
+
+#[test]
+fn limit_of_the_caller_ends_the_wait_for_a_frozen_replica() {
+    const LIMIT: Millis = 1_500;
+
+    play_cases(Case::frozen(), Case::scenario, async |world, case| {
+        let manager = manager(&world, 0);
+        let lock = manager.lock(world.scenario.resources[0]);
+        let queue = Claims::new(&manager, NAME).unwrap();
+        queue.add("item", "").await.unwrap();
+        case.begin(&world);
+
+        let end = world.now() + LIMIT + world.scenario.timeout;
+        let (lease, claim) = join(
+            lock.acquire_within(duration(LIMIT)),
+            queue.claim_within(duration(LIMIT)),
+        )
+        .await;
+        require(&world, "deadline", world.now() <= end);
+        require(&world, "backing", !matches!(claim, Ok(Some(_))));
+
+        let error = lease.unwrap_err().to_string();
+        let names_replica = error.contains(case.replica_address());
+        world
+            .state()
+            .require("cause", names_replica, format_args!("{error}"));
+
+        // The key of the call that has given up does not keep the next one out.
+        require_ok(&world, lock.try_acquire().await);
+    });
+}
+
+#[test]
+fn locks_wait_for_a_frozen_replica_until_their_limit_and_repeat_no_write() {
+    const LIMIT: Millis = 1_500;
+
+    play_cases(Case::frozen(), Case::scenario, async |world, case| {
+        let manager = manager(&world, 0);
+        let locks = Locks::new(["{a}1", "{a}2"].map(|resource| manager.lock(resource)));
+        locks.acquire().await.unwrap().release().await.unwrap();
+        case.begin(&world);
+
+        let end = world.now() + LIMIT + world.scenario.timeout;
+        let limited = locks.acquire_within(duration(LIMIT)).await;
+        require(&world, "backing", limited.is_err());
+        require(&world, "deadline", world.now() <= end);
+
+        let begun = world.now();
+        case.in_time(&world, locks.acquire()).await;
+
+        let grants = world.state().history.grants_since(begun);
+        require(&world, "repeated", grants == 2);
+    });
+}
+
+#[test]
+fn silent_primary_ends_the_wait_for_a_frozen_replica() {
+    play_cases(Case::frozen(), Case::scenario, async |world, case| {
+        let lock = lock(&world, 0);
+        lock.acquire().await.unwrap().release().await.unwrap();
+        case.begin(&world);
+
+        let freeze = async {
+            pause(1_000).await;
+            let primary = world.state().primary();
+            world.state().freeze(primary, 60_000);
+            world.now()
+        };
+        let (lease, frozen_at) = join(lock.try_acquire(), freeze).await;
+
+        require(&world, "backing", lease.is_err());
+        require(&world, "deadline", world.now() <= frozen_at + 3_000);
+    });
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Case {
+    servers: Servers,
+    state: ReplicaState,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Servers {
+    Plain,
+    /// The user may send `WAIT`, but not `INFO`.
+    PlainWithoutInfo,
+    Sentinel,
+    Cluster,
+    /// One of the two replicas has the fault.
+    ClusterWithTwoReplicas,
+}
+
+/// The first call after the fault has begun.
+#[derive(Clone, Copy, Debug)]
+enum Write {
+    TryAcquire,
+    Acquire,
+    TryAcquireInNewProcess,
+    Extend,
+    HandOver,
+    TakeOver,
+    Add,
+    Claim,
+    ExtendClaim,
+}
+
+const SERVERS: [Servers; 5] = [
+    Servers::Plain,
+    Servers::PlainWithoutInfo,
+    Servers::Sentinel,
+    Servers::Cluster,
+    Servers::ClusterWithTwoReplicas,
+];
+
+const WRITES: [Write; 9] = [
+    Write::TryAcquire,
+    Write::Acquire,
+    Write::TryAcquireInNewProcess,
+    Write::Extend,
+    Write::HandOver,
+    Write::TakeOver,
+    Write::Add,
+    Write::Claim,
+    Write::ExtendClaim,
+];
+
+/// After this wait, a replica that has not confirmed is ruled out.
+const PATIENCE: Millis = 7_000;
+
+/// What a call may take besides its wait: a dial, and the queries that end the wait.
+const MARGIN: Millis = 1_000;
+
+impl Case {
+    fn all() -> impl Iterator<Item = Self> {
+        let states = [
+            ReplicaState::Loading,
+            ReplicaState::Lagging(700),
+            ReplicaState::Lagging(3_000),
+            ReplicaState::Lagging(20_000),
+            ReplicaState::Frozen,
+        ];
+
+        let with_states = move |servers| states.map(|state| Self { servers, state });
+        SERVERS.into_iter().flat_map(with_states)
+    }
+
+    /// Returns the cases in which no replica confirms.
+    fn frozen() -> impl Iterator<Item = Self> {
+        let state = ReplicaState::Frozen;
+        let all = [Servers::Plain, Servers::Sentinel, Servers::Cluster];
+        all.into_iter().map(move |servers| Self { servers, state })
+    }
+
+    fn scenario(self, choices: &mut Choices) -> Scenario {
+        let deployment = match self.servers {
+            Servers::Plain | Servers::PlainWithoutInfo => Deployment::Plain,
+            Servers::Sentinel => Deployment::Sentinel,
+            Servers::Cluster | Servers::ClusterWithTwoReplicas => Deployment::Cluster,
+        };
+
+        Scenario {
+            has_second_replica: self.servers == Servers::ClusterWithTwoReplicas,
+            has_info: self.servers != Servers::PlainWithoutInfo,
+            ..calm_scenario(deployment, choices)
+        }
+    }
+
+    /// Returns for how long the fault lasts. A frozen replica outlasts `repl-timeout`.
+    fn span(self) -> Millis {
+        if self.state == ReplicaState::Frozen {
+            65_000
+        } else {
+            40_000
+        }
+    }
+
+    fn replica_address(self) -> &'static str {
+        match self.servers {
+            Servers::Plain | Servers::PlainWithoutInfo => "replica0:6379",
+            Servers::Sentinel => "primary1:6379",
+            Servers::Cluster | Servers::ClusterWithTwoReplicas => "member:2",
+        }
+    }
+
+    /// Returns whether the replica is prompt enough that no write may go on without it.
+    fn must_confirm(self) -> bool {
+        matches!(self.state, ReplicaState::Lagging(lag) if lag <= LONGEST_AWAITED_LAG)
+    }
+
+    fn longest_call(self) -> Millis {
+        match (self.state, self.servers) {
+            (ReplicaState::Lagging(lag), _) => lag.min(PATIENCE) + MARGIN,
+            // Only a list tells a replica that loads from one that is silent.
+            (_, Servers::PlainWithoutInfo) => PATIENCE + MARGIN,
+            (ReplicaState::Loading, _) => MARGIN,
+            (_, Servers::ClusterWithTwoReplicas) => 3_000,
+            // Until the members take the replica for failed, they could promote it.
+            (_, Servers::Cluster) => NODE_TIMEOUT + 3 * MARGIN,
+            (_, Servers::Plain | Servers::Sentinel) => PATIENCE + MARGIN,
+        }
+    }
+
+    fn begin(self, world: &World) {
+        let primary = world.state().primary();
+        world
+            .state()
+            .disturb_replica(primary, self.state, self.span());
+    }
+
+    /// Prepares a write, begins the fault, and makes the write. Returns `None` if a call fails.
+    async fn write(self, world: &World, write: Write) -> Option<()> {
+        let (manager, ttl) = (manager(world, 0), duration(world.scenario.ttl));
+        let lock = manager.lock(world.scenario.resources[0]);
+        let queue = Claims::new(&manager, NAME).unwrap();
+        queue.add("first", "").await.unwrap();
+
+        let lease = match write {
+            Write::TryAcquire => self.wait(world, lock.try_acquire()).await?,
+            Write::Acquire => self.wait(world, lock.acquire()).await?,
+            Write::TryAcquireInNewProcess => {
+                self.wait(world, super::lock(world, 1).try_acquire())
+                    .await?
+            }
+            Write::Extend => {
+                let lease = lock.acquire().await.unwrap();
+                self.wait(world, lease.extend(ttl)).await?;
+                lease
+            }
+            Write::HandOver => {
+                let lease = lock.acquire().await.unwrap();
+                let ticket = self.wait(world, lease.hand_over(ttl)).await?;
+
+                let expires_at = world.state().expiry(0, world.scenario.resources[0]);
+                self.require_whole_ttl(world, expires_at.unwrap_or(0).saturating_sub(world.now()));
+                self.in_time(world, lock.take_over(&ticket)).await?
+            }
+            Write::TakeOver => {
+                let lease = lock.acquire().await.unwrap();
+                let ticket = lease.hand_over(ttl).await.unwrap();
+                self.wait(world, lock.take_over(&ticket)).await?
+            }
+            Write::Add => {
+                self.wait(world, queue.add("second", "")).await?;
+
+                let counts = require_ok(world, queue.counts().await)?;
+                require(world, "once", counts.ready == 2);
+                return Some(());
+            }
+            Write::Claim => {
+                let claim = self.wait(world, queue.try_claim()).await?.unwrap();
+                require(world, "attempts", claim.attempt() == 1);
+                self.require_whole_ttl(world, millis(claim.valid_for()));
+                return self.in_time(world, claim.complete()).await;
+            }
+            Write::ExtendClaim => {
+                let claim = queue.try_claim().await.unwrap().unwrap();
+                self.wait(world, claim.extend(ttl)).await?;
+                self.require_whole_ttl(world, millis(claim.valid_for()));
+                return self.in_time(world, claim.complete()).await;
+            }
+        };
+
+        self.require_whole_ttl(world, millis(lease.valid_for()));
+        require(
+            world,
+            "backing",
+            !self.must_confirm() || is_copied(world, &lease),
+        );
+
+        require_ok(world, lease.release().await)
+    }
+
+    /// Begins the fault, and requires that a call succeeds, neither too early nor too late.
+    async fn wait<T>(
+        self,
+        world: &World,
+        call: impl Future<Output = Result<T, impl Debug>>,
+    ) -> Option<T> {
+        // The replica gets the earlier writes first.
+        pause(100).await;
+        let primary = world.state().primary();
+        world.state().synchronize(primary);
+        self.begin(world);
+
+        let begun = world.now();
+        let result = self.in_time(world, call).await;
+
+        let grants = world.state().history.grants_since(begun);
+        require(world, "repeated", grants <= 1);
+
+        if let ReplicaState::Lagging(lag) = self.state
+            && self.must_confirm()
+        {
+            require(world, "backing", world.now() >= begun + lag);
+        }
+        result
+    }
+
+    /// Requires that a call succeeds in time.
+    async fn in_time<T>(
+        self,
+        world: &World,
+        call: impl Future<Output = Result<T, impl Debug>>,
+    ) -> Option<T> {
+        let begun = world.now();
+        let result = require_ok(world, call.await);
+
+        let (took, bound) = (world.now() - begun, self.longest_call());
+        let message = format_args!("a call has taken {took} ms, and may take {bound} ms");
+        world.state().require("deadline", took <= bound, message);
+        result
+    }
+
+    /// Requires that the wait has not shortened a lease or a ticket that has this much time `left`.
+    fn require_whole_ttl(self, world: &World, left: Millis) {
+        // An extension after the wait takes the lag of the replica too.
+        let lag = match self.state {
+            ReplicaState::Lagging(lag) if self.must_confirm() => lag,
+            _ => 0,
+        };
+
+        let is_whole = left + lag + MARGIN >= world.scenario.ttl;
+        world
+            .state()
+            .require("ttl", is_whole, format_args!("only {left} ms are left"));
+    }
+}
+
+/// Returns whether the replica keeps a lease for as long as that is valid.
+fn is_copied(world: &World, lease: &Lease<Simulated>) -> bool {
+    let valid_until = world.now() + millis(lease.valid_for());
+
+    let state = world.state();
+    let keys = state.replica_of(state.primary()).keys();
+    let copy = state.lock_in(keys, &lease.resources()[0]);
+    copy.is_some_and(|(token, end)| token == lease.token() && end >= valid_until)
+}

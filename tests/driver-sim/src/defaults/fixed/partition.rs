@@ -1,0 +1,133 @@
+//! Cuts the primary of a Cluster off from the majority, which promotes its replica.
+
+use futures_util::future::{join, join_all, join3};
+use redlock_claims::Claims;
+use redlock_driver::Manager;
+
+use super::{calm_scenario, play_cases, require, require_ok};
+use crate::choices::{Choices, Millis, duration};
+use crate::defaults::Deployment;
+use crate::scenario::Scenario;
+use crate::world::cluster::partition::{self, Partition, Reach};
+use crate::world::cluster::{NODE_TIMEOUT, SECOND_REPLICA};
+use crate::world::handle::{World, pause};
+use crate::world::queue::NAME;
+use crate::world::replica::REPLICATION_TIMEOUT;
+use crate::world::runtime::{Simulated, manager};
+
+#[test]
+fn primary_that_is_cut_off_with_one_of_two_replicas_gives_no_second_holder() {
+    check_partition(true, &[REPLICATION_TIMEOUT]);
+}
+
+#[test]
+fn primary_that_is_cut_off_and_drops_its_replica_releases_no_waiting_write() {
+    // With the shorter timeouts, it drops the replica before and after it begins to refuse writes.
+    check_partition(false, &[REPLICATION_TIMEOUT, 20_000, 10_000]);
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Case {
+    has_second_replica: bool,
+    replication_timeout: Millis,
+    /// What the first client reaches. The second one is on the side of the majority.
+    reach: Reach,
+}
+
+/// For how long the partition lasts.
+const SPAN: Millis = 70_000;
+
+/// A lease with this ttl outlasts the partition, so its validity ends no wait.
+const LONG_TTL: Millis = 120_000;
+
+fn check_partition(has_second_replica: bool, replication_timeouts: &[Millis]) {
+    let cases = replication_timeouts
+        .iter()
+        .flat_map(|&replication_timeout| {
+            [Reach::Minority, Reach::All].map(|reach| Case {
+                has_second_replica,
+                replication_timeout,
+                reach,
+            })
+        });
+
+    play_cases(cases, Case::scenario, async |world, case| {
+        case.play(&world).await;
+    });
+}
+
+impl Case {
+    fn scenario(self, choices: &mut Choices) -> Scenario {
+        Scenario {
+            has_second_replica: self.has_second_replica,
+            replication_timeout: self.replication_timeout,
+            ..calm_scenario(Deployment::Cluster, choices)
+        }
+    }
+
+    async fn play(self, world: &World) {
+        let [first, second] = [0, 1].map(|client| manager(world, client));
+        let held = first.lock("{a}held").acquire().await.unwrap();
+
+        let mut minority = vec![world.state().primary()];
+        minority.extend(self.has_second_replica.then_some(SECOND_REPLICA));
+        let partition = Partition::new(minority, vec![self.reach, Reach::Majority]);
+
+        // The primary takes writes until the node timeout.
+        let delays = [1, 1_000, 4_000, 8_000, NODE_TIMEOUT - 500];
+        let writes = delays.map(|delay| write_at_minority(world, &first, &second, delay));
+
+        let take_over = async {
+            let rival = second.lock("{a}held");
+            let lease = rival.acquire_within(duration(SPAN)).await;
+
+            // A client that reaches the new primary goes on renewing there.
+            let is_kept = self.reach == Reach::All && held.is_valid();
+            require(world, "progress", lease.is_ok() || is_kept);
+            require(world, "exclusion", lease.is_err() || !held.is_valid());
+        };
+        join3(
+            partition::play(world, partition, SPAN),
+            join_all(writes),
+            take_over,
+        )
+        .await;
+
+        pause(5_000).await;
+        require_ok(world, first.lock("{a}after").try_acquire().await);
+    }
+}
+
+/// Acquires a lock and adds an item after `delay`, in a running process and in a new one. Requires
+/// that the new primary has each of these writes that succeeds.
+async fn write_at_minority(
+    world: &World,
+    running: &Manager<Simulated>,
+    rival: &Manager<Simulated>,
+    delay: Millis,
+) {
+    let promoted_at = world.now() + partition::PROMOTED_AFTER;
+    pause(delay).await;
+
+    let write = async |writer: &Manager<Simulated>, process: &str| {
+        let (resource, id) = (
+            format!("{{a}}{process}{delay}"),
+            format!("{process}{delay}"),
+        );
+        let lock = writer.lock(resource.clone()).ttl(duration(LONG_TTL));
+        let queue = Claims::new(writer, NAME).unwrap();
+
+        let (lease, added) = join(lock.try_acquire(), queue.add(&id, "")).await;
+        pause((promoted_at + 2_000).saturating_sub(world.now())).await;
+
+        // The rival gets each lock whose acquire has failed, at the latest when that is released.
+        let other = rival.lock(resource).acquire_within(duration(5_000)).await;
+        require(world, "exclusion", lease.is_err() || other.is_err());
+        require(world, "progress", lease.is_ok() || other.is_ok());
+
+        let removed = Claims::new(rival, NAME).unwrap().remove(&id).await;
+        let is_stored = require_ok(world, removed) == Some(true);
+        require(world, "loss", added.is_err() || is_stored);
+    };
+    join(write(running, "running"), write(&manager(world, 0), "new")).await;
+}
