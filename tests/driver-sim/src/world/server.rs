@@ -12,10 +12,13 @@ use redlock_tests::harness::bulk;
 use super::history::{Executed, Read, Role};
 use super::line::is_line_key;
 use super::link::{Event, Link, SentCommand};
-use super::protocol::{Script, encode, parse_token};
+use super::protocol::{Script, array_of, encode, parse_token};
 use super::state::State;
 use crate::choices::Millis;
 use crate::coverage::Situation;
+
+/// From this version on, a `WAIT` waits only for the writes of its own connection.
+const VERSION: &str = "7.2.0";
 
 /// Where a command comes from.
 #[derive(Clone, Copy)]
@@ -62,6 +65,7 @@ impl State {
         match words[..] {
             [name, ..] if server.forbidden.contains(&name) => no_permission(name),
             ["AUTH", ..] => encode(&Reply::Ok),
+            ["HELLO"] => array_of(["server", "redis", "version", VERSION].map(bulk)),
             ["HELLO", "3", ..] => "%1\r\n+proto\r\n:3\r\n".to_owned(),
             ["INFO", ref sections @ ..] => {
                 // A call whose last attempt has waited for this query begins again.
