@@ -153,6 +153,15 @@ impl State {
                 );
                 self.require("span-too-long", asked <= end + 2 * timeout + 1_000, message);
             }
+            Role::ReturnTicket(ttl) => {
+                // A ticket gives one lease.
+                let has_lease = self.history.leases.contains_key(&token);
+                let message = format_args!("{name} has given a lease, and returns its ticket");
+                self.require("ticket", !has_lease, message);
+
+                let message = format_args!("{name} returns its ticket for {ttl} ms");
+                self.require("span-too-long", ttl <= 2 * self.scenario.ttl, message);
+            }
             Role::RaiseCounter | Role::Extend | Role::Delete => {}
         }
     }

@@ -117,9 +117,7 @@ impl Holder {
         self.note(format_args!("releases"));
         let begun = world.now();
         let released = held.release(&world).await;
-        world
-            .state()
-            .check_duration(self.call.client, "release", begun, self.timeout());
+        self.check_release_duration(begun);
         match released {
             Ok(()) => {
                 self.note(format_args!("has released"));
@@ -142,9 +140,7 @@ impl Holder {
     /// Takes the result of `run`.
     pub(super) fn end_run(&self, result: Done) {
         if let Some(begun) = self.finished_at {
-            self.world
-                .state()
-                .check_duration(self.call.client, "release", begun, self.timeout());
+            self.check_release_duration(begun);
         }
         match result {
             Ok(()) => self.expect_release(),
@@ -297,6 +293,17 @@ impl Holder {
                 lease.ended_at = Some(state.now);
                 state.check_nodes_are_used(self.call.client, *token);
             }
+        }
+    }
+
+    fn check_release_duration(&self, begun: Millis) {
+        let (mut state, client) = (self.world.state(), self.call.client);
+
+        // Replicas confirm a release that keeps the keys for a span, and no delete.
+        if self.call.config.hold_at_least().is_some() {
+            state.check_write_duration(client, "release", begun, self.timeout());
+        } else {
+            state.check_duration(client, "release", begun, self.timeout());
         }
     }
 

@@ -288,7 +288,7 @@ impl Worker {
             !is_second || has_lost_data,
             format_args!("{version:?} is completed twice"),
         );
-        state.check_duration(
+        state.check_write_duration(
             self.client,
             "complete",
             begun,

@@ -20,6 +20,8 @@ pub(crate) struct History {
     pub(crate) holders: BTreeMap<Arc<str>, Token>,
     /// The tickets of the leases that were handed over, with their resources.
     pub(crate) tickets: Vec<(Arc<str>, Ticket)>,
+    /// For the token of each take-over, that of its ticket.
+    pub(crate) take_overs: BTreeMap<Token, Token>,
     /// The whole value that the first command with each token had.
     pub(crate) values: BTreeMap<Token, String>,
     pub(crate) reads: Vec<Read>,
@@ -62,11 +64,16 @@ pub(crate) enum Role {
     Delete,
     /// Keeps the keys for this long.
     DelayedRelease(Millis),
+    /// Puts the ticket back for this long, after a take-over that no replica has confirmed.
+    ReturnTicket(Millis),
 }
 
 impl Role {
     pub(crate) const fn releases(self) -> bool {
-        matches!(self, Self::Delete | Self::DelayedRelease(_))
+        matches!(
+            self,
+            Self::Delete | Self::DelayedRelease(_) | Self::ReturnTicket(_)
+        )
     }
 }
 

@@ -4,7 +4,7 @@ use super::state::{RECOVERY, State};
 use crate::choices::Millis;
 
 /// After this time a connection in use is replaced, because its name may lead to another server.
-const LIFETIME: Millis = 30_000;
+pub(super) const LIFETIME: Millis = 30_000;
 
 /// The shortest pauses between dials are 25 ms on average. Maps of a cluster and watches have dials of their own.
 const MOST_REFUSED_IN_A_SECOND: u64 = 80;

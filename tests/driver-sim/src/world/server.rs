@@ -316,10 +316,15 @@ impl State {
             Script::Delete | Script::DeleteAll => {
                 (Role::Delete, Intent::CompareAndDelete { token })
             }
-            Script::DelayedRelease => (
-                Role::DelayedRelease(ttl().as_millis()),
-                Intent::CompareAndPexpire { token, ttl: ttl() },
-            ),
+            Script::DelayedRelease => {
+                let ticket = self.history.take_overs.get(&token).copied();
+                let role = if ticket == parse_token(arguments[2]) {
+                    Role::ReturnTicket(ttl().as_millis())
+                } else {
+                    Role::DelayedRelease(ttl().as_millis())
+                };
+                (role, Intent::CompareAndPexpire { token, ttl: ttl() })
+            }
         };
         let keys: Arc<[Arc<str>]> = keys.iter().copied().map(Arc::from).collect();
         extras.resources = (keys.len() > 1).then(|| Arc::clone(&keys));
@@ -330,7 +335,9 @@ impl State {
         let holder = HolderInfo::parse(arguments[0].as_bytes()).map(|(holder, _)| holder);
         let in_memory = if script == Script::DelayedRelease {
             let replacement = parse_token(arguments[2]).unwrap();
-            self.history.replaced.insert(replacement, token);
+            if matches!(role, Role::DelayedRelease(_)) {
+                self.history.replaced.insert(replacement, token);
+            }
             MemoryScript::DelayedRelease(replacement)
         } else if script == Script::Restore {
             let (replaced, others) = arguments.split_last().unwrap();
@@ -339,11 +346,13 @@ impl State {
         } else {
             MemoryScript::of(script.overridden(arguments), None)
         };
-        if let MemoryScript::Override(Override::TakeOver(ticket)) = in_memory
-            && let Some(lease) = self.history.leases.get_mut(&ticket)
-        {
+        if let MemoryScript::Override(Override::TakeOver(ticket)) = in_memory {
+            self.history.take_overs.insert(token, ticket);
+
             // A take-over that fails may free the resource.
-            lease.kept_until = 0;
+            if let Some(lease) = self.history.leases.get_mut(&ticket) {
+                lease.kept_until = 0;
+            }
         }
         let memory = &mut self.servers[node].memory;
         let reply =

@@ -1,19 +1,20 @@
 //! Makes calls while a replica loads its copy, lags or is frozen. They wait, and none fails.
 
 use std::fmt::Debug;
+use std::time::Duration;
 
 use futures_util::future::join;
 use redlock_claims::Claims;
 use redlock_driver::{Lease, Locks};
+use tokio::time::timeout;
 
 use super::{calm_scenario, lock, play_cases, require, require_ok};
 use crate::choices::{Choices, Millis, duration, millis};
 use crate::defaults::Deployment;
 use crate::scenario::Scenario;
-use crate::world::cluster::NODE_TIMEOUT;
 use crate::world::handle::{World, pause};
 use crate::world::queue::NAME;
-use crate::world::replica::{LONGEST_AWAITED_LAG, ReplicaState};
+use crate::world::replica::ReplicaState;
 use crate::world::runtime::{Simulated, manager};
 
 #[test]
@@ -34,7 +35,7 @@ fn lease_is_kept_and_no_call_fails_while_a_replica_is_late() {
         let held = manager.lock("{a}held").acquire().await.unwrap();
 
         // The calls go on when the replica is back, which makes it confirm again.
-        let end = world.now() + case.span() + 10_000;
+        let end = world.now() + case.span() + world.state().time_to_notice_replica();
         case.begin(&world);
 
         let lock = manager.lock("{a}job");
@@ -142,6 +143,23 @@ fn locks_wait_for_a_frozen_replica_until_their_limit_and_repeat_no_write() {
 }
 
 #[test]
+fn take_over_that_ends_unconfirmed_leaves_its_ticket() {
+    play_cases(Case::frozen(), Case::scenario, async |world, case| {
+        let lock = lock(&world, 0);
+        let lease = lock.acquire().await.unwrap();
+        let ticket = lease.hand_over(duration(world.scenario.ttl)).await.unwrap();
+        case.begin(&world);
+
+        let first = timeout(duration(1_500), lock.take_over(&ticket)).await;
+        require(&world, "backing", first.is_err());
+        pause(world.scenario.timeout).await;
+
+        case.in_time(&world, super::lock(&world, 1).take_over(&ticket))
+            .await;
+    });
+}
+
+#[test]
 fn silent_primary_ends_the_wait_for_a_frozen_replica() {
     play_cases(Case::frozen(), Case::scenario, async |world, case| {
         let lock = lock(&world, 0);
@@ -215,6 +233,9 @@ const WRITES: [Write; 9] = [
 /// After this wait, a replica that has not confirmed is ruled out.
 const PATIENCE: Millis = 7_000;
 
+/// The same while another replica of a Cluster confirms.
+const PATIENCE_BESIDE_PROMPT: Millis = 1_000;
+
 /// What a call may take besides its wait: a dial, and the queries that end the wait.
 const MARGIN: Millis = 1_000;
 
@@ -270,20 +291,28 @@ impl Case {
         }
     }
 
-    /// Returns whether the replica is prompt enough that no write may go on without it.
-    fn must_confirm(self) -> bool {
-        matches!(self.state, ReplicaState::Lagging(lag) if lag <= LONGEST_AWAITED_LAG)
+    /// Returns the lag of a replica that is so prompt that a single write must wait for it.
+    fn awaited_lag(self) -> Option<Millis> {
+        let ReplicaState::Lagging(lag) = self.state else {
+            return None;
+        };
+
+        let patience = match self.servers {
+            Servers::ClusterWithTwoReplicas => PATIENCE_BESIDE_PROMPT,
+            _ => PATIENCE,
+        };
+        (lag < patience).then_some(lag)
     }
 
     fn longest_call(self) -> Millis {
         match (self.state, self.servers) {
-            (ReplicaState::Lagging(lag), _) => lag.min(PATIENCE) + MARGIN,
-            // Only a list tells a replica that loads from one that is silent.
+            // Only a list shows that a replica loads, or that it has a write and lacks later ones.
             (_, Servers::PlainWithoutInfo) => PATIENCE + MARGIN,
             (ReplicaState::Loading, _) => MARGIN,
             (_, Servers::ClusterWithTwoReplicas) => 3_000,
-            // Until the members take the replica for failed, they could promote it.
-            (_, Servers::Cluster) => NODE_TIMEOUT + 3 * MARGIN,
+            (ReplicaState::Lagging(lag), _) => lag.min(PATIENCE) + MARGIN,
+            // The client must find that it reaches the other primaries, and not the replica.
+            (_, Servers::Cluster) => PATIENCE + 2 * MARGIN,
             (_, Servers::Plain | Servers::Sentinel) => PATIENCE + MARGIN,
         }
     }
@@ -293,6 +322,14 @@ impl Case {
         world
             .state()
             .disturb_replica(primary, self.state, self.span());
+    }
+
+    /// Begins the fault when the replica has all earlier writes.
+    async fn begin_after_sync(self, world: &World) {
+        pause(100).await;
+        let primary = world.state().primary();
+        world.state().synchronize(primary);
+        self.begin(world);
     }
 
     /// Prepares a write, begins the fault, and makes the write. Returns `None` if a call fails.
@@ -316,10 +353,14 @@ impl Case {
             }
             Write::HandOver => {
                 let lease = lock.acquire().await.unwrap();
-                let ticket = self.wait(world, lease.hand_over(ttl)).await?;
+
+                // A second extension makes up for the time that the first has waited.
+                let bound = self.longest_call() + self.awaited_lag().unwrap_or(0);
+                self.begin_after_sync(world).await;
+                let ticket = within(world, bound, lease.hand_over(ttl)).await?;
 
                 let expires_at = world.state().expiry(0, world.scenario.resources[0]);
-                self.require_whole_ttl(world, expires_at.unwrap_or(0).saturating_sub(world.now()));
+                require_whole_ttl(world, world.now(), expires_at.unwrap_or(0));
                 self.in_time(world, lock.take_over(&ticket)).await?
             }
             Write::TakeOver => {
@@ -337,24 +378,21 @@ impl Case {
             Write::Claim => {
                 let claim = self.wait(world, queue.try_claim()).await?.unwrap();
                 require(world, "attempts", claim.attempt() == 1);
-                self.require_whole_ttl(world, millis(claim.valid_for()));
+                self.await_whole_ttl(world, || claim.valid_for()).await;
                 return self.in_time(world, claim.complete()).await;
             }
             Write::ExtendClaim => {
                 let claim = queue.try_claim().await.unwrap().unwrap();
                 self.wait(world, claim.extend(ttl)).await?;
-                self.require_whole_ttl(world, millis(claim.valid_for()));
+                self.await_whole_ttl(world, || claim.valid_for()).await;
                 return self.in_time(world, claim.complete()).await;
             }
         };
 
-        self.require_whole_ttl(world, millis(lease.valid_for()));
-        require(
-            world,
-            "backing",
-            !self.must_confirm() || is_copied(world, &lease),
-        );
+        let may_lack_copy = self.awaited_lag().is_none();
+        require(world, "backing", may_lack_copy || is_copied(world, &lease));
 
+        self.await_whole_ttl(world, || lease.valid_for()).await;
         require_ok(world, lease.release().await)
     }
 
@@ -364,11 +402,7 @@ impl Case {
         world: &World,
         call: impl Future<Output = Result<T, impl Debug>>,
     ) -> Option<T> {
-        // The replica gets the earlier writes first.
-        pause(100).await;
-        let primary = world.state().primary();
-        world.state().synchronize(primary);
-        self.begin(world);
+        self.begin_after_sync(world).await;
 
         let begun = world.now();
         let result = self.in_time(world, call).await;
@@ -376,11 +410,8 @@ impl Case {
         let grants = world.state().history.grants_since(begun);
         require(world, "repeated", grants <= 1);
 
-        if let ReplicaState::Lagging(lag) = self.state
-            && self.must_confirm()
-        {
-            require(world, "backing", world.now() >= begun + lag);
-        }
+        let lag = self.awaited_lag().unwrap_or(0);
+        require(world, "backing", world.now() >= begun + lag);
         result
     }
 
@@ -390,28 +421,43 @@ impl Case {
         world: &World,
         call: impl Future<Output = Result<T, impl Debug>>,
     ) -> Option<T> {
-        let begun = world.now();
-        let result = require_ok(world, call.await);
-
-        let (took, bound) = (world.now() - begun, self.longest_call());
-        let message = format_args!("a call has taken {took} ms, and may take {bound} ms");
-        world.state().require("deadline", took <= bound, message);
-        result
+        within(world, self.longest_call(), call).await
     }
 
-    /// Requires that the wait has not shortened a lease or a ticket that has this much time `left`.
-    fn require_whole_ttl(self, world: &World, left: Millis) {
-        // An extension after the wait takes the lag of the replica too.
-        let lag = match self.state {
-            ReplicaState::Lagging(lag) if self.must_confirm() => lag,
-            _ => 0,
-        };
+    /// Requires that a renewal gives back the time that a lease has just waited.
+    async fn await_whole_ttl(self, world: &World, valid_for: impl Fn() -> Duration) {
+        let received_at = world.now();
+        pause(self.awaited_lag().unwrap_or(0) + world.scenario.timeout).await;
 
-        let is_whole = left + lag + MARGIN >= world.scenario.ttl;
-        world
-            .state()
-            .require("ttl", is_whole, format_args!("only {left} ms are left"));
+        require_whole_ttl(world, received_at, world.now() + millis(valid_for()));
     }
+}
+
+/// Requires that a call succeeds within `bound`.
+async fn within<T>(
+    world: &World,
+    bound: Millis,
+    call: impl Future<Output = Result<T, impl Debug>>,
+) -> Option<T> {
+    let begun = world.now();
+    let result = require_ok(world, call.await);
+
+    let took = world.now() - begun;
+    let message = format_args!("a call has taken {took} ms, and may take {bound} ms");
+    world.state().require("deadline", took <= bound, message);
+    result
+}
+
+/// Requires that a lease or a ticket lasts for its ttl from when the caller has received it.
+fn require_whole_ttl(world: &World, received_at: Millis, ends_at: Millis) {
+    // A lease lacks the drift, and a wait below the operation timeout is not made up for.
+    let lasts = ends_at.saturating_sub(received_at);
+    let is_whole = lasts + MARGIN >= world.scenario.ttl;
+    world.state().require(
+        "ttl",
+        is_whole,
+        format_args!("it lasts for only {lasts} ms"),
+    );
 }
 
 /// Returns whether the replica keeps a lease for as long as that is valid.

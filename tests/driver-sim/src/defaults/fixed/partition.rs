@@ -75,7 +75,11 @@ impl Case {
 
         // The primary takes writes until the node timeout.
         let delays = [1, 1_000, 4_000, 8_000, NODE_TIMEOUT - 500];
-        let writes = delays.map(|delay| write_at_minority(world, &first, &second, delay));
+        let running = delays.map(|delay| write_at_minority(world, first.clone(), &second, delay));
+
+        let new =
+            delays.map(|delay| write_at_minority(world, manager(world, 0), &second, delay + 1));
+        let writes = running.into_iter().chain(new);
 
         let take_over = async {
             let rival = second.lock("{a}held");
@@ -98,36 +102,30 @@ impl Case {
     }
 }
 
-/// Acquires a lock and adds an item after `delay`, in a running process and in a new one. Requires
-/// that the new primary has each of these writes that succeeds.
+/// Acquires a lock and adds an item after `delay`, which also names them. Requires that the new
+/// primary has each of these writes that succeeds.
 async fn write_at_minority(
     world: &World,
-    running: &Manager<Simulated>,
+    writer: Manager<Simulated>,
     rival: &Manager<Simulated>,
     delay: Millis,
 ) {
     let promoted_at = world.now() + partition::PROMOTED_AFTER;
     pause(delay).await;
 
-    let write = async |writer: &Manager<Simulated>, process: &str| {
-        let (resource, id) = (
-            format!("{{a}}{process}{delay}"),
-            format!("{process}{delay}"),
-        );
-        let lock = writer.lock(resource.clone()).ttl(duration(LONG_TTL));
-        let queue = Claims::new(writer, NAME).unwrap();
+    let (resource, id) = (format!("{{a}}{delay}"), delay.to_string());
+    let lock = writer.lock(resource.clone()).ttl(duration(LONG_TTL));
+    let queue = Claims::new(&writer, NAME).unwrap();
 
-        let (lease, added) = join(lock.try_acquire(), queue.add(&id, "")).await;
-        pause((promoted_at + 2_000).saturating_sub(world.now())).await;
+    let (lease, added) = join(lock.try_acquire(), queue.add(&id, "")).await;
+    pause((promoted_at + 2_000).saturating_sub(world.now())).await;
 
-        // The rival gets each lock whose acquire has failed, at the latest when that is released.
-        let other = rival.lock(resource).acquire_within(duration(5_000)).await;
-        require(world, "exclusion", lease.is_err() || other.is_err());
-        require(world, "progress", lease.is_ok() || other.is_ok());
+    // The rival gets each lock whose acquire has failed, at the latest when that is released.
+    let other = rival.lock(resource).acquire_within(duration(5_000)).await;
+    require(world, "exclusion", lease.is_err() || other.is_err());
+    require(world, "progress", lease.is_ok() || other.is_ok());
 
-        let removed = Claims::new(rival, NAME).unwrap().remove(&id).await;
-        let is_stored = require_ok(world, removed) == Some(true);
-        require(world, "loss", added.is_err() || is_stored);
-    };
-    join(write(running, "running"), write(&manager(world, 0), "new")).await;
+    let removed = Claims::new(rival, NAME).unwrap().remove(&id).await;
+    let is_stored = require_ok(world, removed) == Some(true);
+    require(world, "loss", added.is_err() || is_stored);
 }

@@ -11,13 +11,17 @@ pub(crate) use self::stream::{REPLICATION_TIMEOUT, Replica, ReplicaState};
 use super::link::{Event, SentCommand};
 use super::protocol::{Readable, Script};
 use super::queue::find_script;
+use super::reconnects::LIFETIME;
 use super::state::State;
 use crate::choices::Millis;
 use crate::coverage::Situation;
 use crate::scenario::NodeFault;
 
 /// No client goes on without the only replica while that is at most this late.
-pub(crate) const LONGEST_AWAITED_LAG: Millis = 3_000;
+const LONGEST_AWAITED_LAG: Millis = 3_000;
+
+/// The same while another replica of a cluster confirms.
+const LONGEST_AWAITED_LAG_OF_SECOND: Millis = 700;
 
 /// A client that has gone on without a replica lists the replicas again after this time.
 const LIST_INTERVAL: Millis = 8_000;
@@ -47,18 +51,40 @@ impl State {
             }
         }
 
-        let may_be_ruled_out = match state {
-            ReplicaState::Loading | ReplicaState::Gone => true,
-            ReplicaState::Lagging(lag) => lag.min(span) > LONGEST_AWAITED_LAG,
-            ReplicaState::Frozen | ReplicaState::AwaitingPromotion => {
-                span > LONGEST_AWAITED_LAG || self.is_followed_by_second_member(server)
-            }
-        };
-        if may_be_ruled_out {
-            let noticed_at = end + LIST_INTERVAL + self.scenario.timeout;
+        if !self.is_awaited(server, state, span) {
+            let noticed_at = end + self.time_to_notice_replica();
             self.servers[shard].replica.make_optional_until(noticed_at);
             self.schedule(noticed_at - 1, Event::Synchronize(server));
         }
+    }
+
+    /// Returns whether no client may go on without a replica that is in this state for `span`.
+    pub(crate) fn is_awaited(&self, server: usize, state: ReplicaState, span: Millis) -> bool {
+        let late_by = match state {
+            ReplicaState::Loading | ReplicaState::Gone => return false,
+            // A `WAIT` covers the later writes of its connection too, so under traffic only a list
+            // shows that such a replica has a write.
+            ReplicaState::Lagging(_) if !self.scenario.has_info => span,
+            ReplicaState::Lagging(lag) => lag.min(span),
+            ReplicaState::Frozen | ReplicaState::AwaitingPromotion => span,
+        };
+
+        if self.is_followed_by_second_member(server) {
+            late_by <= LONGEST_AWAITED_LAG_OF_SECOND
+        } else {
+            late_by <= LONGEST_AWAITED_LAG
+        }
+    }
+
+    /// Returns how long a client may go on without a replica that is back.
+    pub(crate) fn time_to_notice_replica(&self) -> Millis {
+        // Without `INFO`, only a dial counts the replicas.
+        let interval = if self.scenario.has_info {
+            LIST_INTERVAL
+        } else {
+            LIFETIME
+        };
+        interval + self.scenario.timeout
     }
 
     /// Lets the replica of a node get no writes until this time, unless it has a fault.
