@@ -9,6 +9,9 @@ use crate::world::history::{Role, Short};
 use crate::world::sentinel::SENTINELS;
 use crate::world::state::State;
 
+/// A write that waits for a replica fails after its primary has been silent for this long.
+const LONGEST_SILENCE: Millis = 2_000;
+
 impl State {
     pub(crate) fn check_duration(
         &mut self,
@@ -33,9 +36,14 @@ impl State {
         begun: Millis,
         bound: Millis,
     ) {
-        let wait = self
+        let mut wait = self
             .unconfirmed_until
             .saturating_sub(begun.max(self.delayed_until));
+
+        let may_have_waited = begun < self.unconfirmed_until;
+        if may_have_waited && self.disturbed_nodes(client, begun) > 0 {
+            wait += LONGEST_SILENCE;
+        }
         self.check_duration(client, what, begun, wait + bound);
     }
 

@@ -244,6 +244,10 @@ impl State {
                 millis(call.config.operation_timeout()),
             ));
         }
+        // It asks for no other resource while the primary has granted it one.
+        if call.kind == LockKind::LockAny && since < self.unconfirmed_until {
+            delays.push(("late replica", self.unconfirmed_until - since));
+        }
         if has_watches && self.waits.expired_at >= Some(since) {
             delays.push(("unreported expiry", FIRST_TOUCH));
         }

@@ -65,7 +65,12 @@ impl State {
         match words[..] {
             [name, ..] if server.forbidden.contains(&name) => no_permission(name),
             ["AUTH", ..] => encode(&Reply::Ok),
-            ["HELLO"] => array_of(["server", "redis", "version", VERSION].map(bulk)),
+            ["HELLO"] => {
+                // The count of replicas is a part of the dial, after whose end a call may begin again.
+                let waits_until = self.now + self.scenario.timeout;
+                self.delayed_until = self.delayed_until.max(waits_until);
+                array_of(["server", "redis", "version", VERSION].map(bulk))
+            }
             ["HELLO", "3", ..] => "%1\r\n+proto\r\n:3\r\n".to_owned(),
             ["INFO", ref sections @ ..] => {
                 // A call whose last attempt has waited for this query begins again.
@@ -143,7 +148,9 @@ impl State {
                 }
                 if !server.scripts.contains(&script) {
                     if name == "EVALSHA" {
-                        if script == Script::Mark && server.started_at.is_some() {
+                        // Without `INFO`, a client takes each server that lacks the mark for a new one.
+                        let may_be_new = server.started_at.is_some() || !self.scenario.has_info;
+                        if script == Script::Mark && may_be_new {
                             self.on_guard(link);
                         }
                         self.count(Situation::NoScript.name());
@@ -168,11 +175,12 @@ impl State {
         }
     }
 
-    /// Returns whether a command is an `INFO` for which calls wait: that of a dial, or of a long
-    /// guard. The other ones follow a batch.
+    /// Returns whether a command is a query for which calls wait: the `INFO` of a dial or of a long
+    /// guard, or a dial's count of the replicas. Each other `INFO` follows a batch.
     pub(super) fn asks_for_run(&self, link: usize, words: &[impl AsRef<str>]) -> bool {
         match words {
             [name] => name.as_ref() == "INFO" && !self.links[link].has_served,
+            [name, wanted, _] => name.as_ref() == "WAIT" && wanted.as_ref() == "0",
             [name, section] => name.as_ref() == "INFO" && section.as_ref() == "server",
             _ => false,
         }
