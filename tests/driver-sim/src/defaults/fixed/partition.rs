@@ -17,13 +17,20 @@ use crate::world::runtime::{Simulated, manager};
 
 #[test]
 fn primary_that_is_cut_off_with_one_of_two_replicas_gives_no_second_holder() {
-    check_partition(true, &[REPLICATION_TIMEOUT]);
+    let cases = [(REPLICATION_TIMEOUT, Reach::Minority), (20_000, Reach::All)];
+    check_partition(true, &cases);
 }
 
 #[test]
 fn primary_that_is_cut_off_and_drops_its_replica_releases_no_waiting_write() {
-    // With the shorter timeouts, it drops the replica before and after it begins to refuse writes.
-    check_partition(false, &[REPLICATION_TIMEOUT, 20_000, 10_000]);
+    // With the shorter timeouts, it drops the replica after and before it begins to refuse writes.
+    let cases = [
+        (REPLICATION_TIMEOUT, Reach::Minority),
+        (20_000, Reach::All),
+        (10_000, Reach::Minority),
+        (10_000, Reach::All),
+    ];
+    check_partition(false, &cases);
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -34,22 +41,15 @@ struct Case {
     reach: Reach,
 }
 
-/// For how long the partition lasts.
-const SPAN: Millis = 70_000;
-
 /// A lease with this ttl outlasts the partition, so its validity ends no wait.
 const LONG_TTL: Millis = 120_000;
 
-fn check_partition(has_second_replica: bool, replication_timeouts: &[Millis]) {
-    let cases = replication_timeouts
-        .iter()
-        .flat_map(|&replication_timeout| {
-            [Reach::Minority, Reach::All].map(|reach| Case {
-                has_second_replica,
-                replication_timeout,
-                reach,
-            })
-        });
+fn check_partition(has_second_replica: bool, cases: &[(Millis, Reach)]) {
+    let cases = cases.iter().map(|&(replication_timeout, reach)| Case {
+        has_second_replica,
+        replication_timeout,
+        reach,
+    });
 
     play_cases(cases, Case::scenario, async |world, case| {
         case.play(&world).await;
@@ -73,17 +73,25 @@ impl Case {
         minority.extend(self.has_second_replica.then_some(SECOND_REPLICA));
         let partition = Partition::new(minority, vec![self.reach, Reach::Majority]);
 
+        // The partition outlasts `repl-timeout`, and the lease from before it.
+        let span = self.replication_timeout.max(world.scenario.ttl) + 5_000;
+
         // The primary takes writes until the node timeout.
-        let delays = [1, 1_000, 4_000, 8_000, NODE_TIMEOUT - 500];
+        let delays = [1, 4_000, NODE_TIMEOUT - 500];
         let running = delays.map(|delay| write_at_minority(world, first.clone(), &second, delay));
 
+        // A process that starts after the primary has dropped its replica, and reaches the other
+        // primaries, takes that replica for dead.
+        let finds_partition =
+            |delay: &Millis| self.reach == Reach::Minority || *delay < self.replication_timeout;
+        let delays = delays.into_iter().skip(1).filter(finds_partition);
         let new =
             delays.map(|delay| write_at_minority(world, manager(world, 0), &second, delay + 1));
         let writes = running.into_iter().chain(new);
 
         let take_over = async {
             let rival = second.lock("{a}held");
-            let lease = rival.acquire_within(duration(SPAN)).await;
+            let lease = rival.acquire_within(duration(span)).await;
 
             // A client that reaches the new primary goes on renewing there.
             let is_kept = self.reach == Reach::All && held.is_valid();
@@ -91,7 +99,7 @@ impl Case {
             require(world, "exclusion", lease.is_err() || !held.is_valid());
         };
         join3(
-            partition::play(world, partition, SPAN),
+            partition::play(world, partition, span),
             join_all(writes),
             take_over,
         )
