@@ -130,7 +130,12 @@ impl State {
     }
 
     fn send(&mut self, link: usize, words: Vec<String>) {
-        self.check_age(link);
+        // Only the connection of a write can ask for its confirmation.
+        let is_poll = matches!(&*words[0], "WAIT" | "INFO" | "ROLE");
+        if !is_poll || self.now >= self.unconfirmed_until {
+            self.check_age(link);
+        }
+
         self.on_contact(self.links[link].client, self.links[link].server);
         let fault = self.choose_fault(link, &words);
         if let Some(fault) = fault {
