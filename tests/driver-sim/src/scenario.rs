@@ -265,6 +265,13 @@ impl Scenario {
         self.fault_group.is_some()
     }
 
+    /// Returns whether clients with the default settings have one plain URL, which may come to lead
+    /// to two primaries.
+    pub(crate) const fn has_one_address(&self) -> bool {
+        let is_plain = !self.is_cluster && self.sentinels.is_none();
+        is_plain && self.nodes == 1 && self.has_default_settings()
+    }
+
     pub(crate) const fn quorum(&self) -> usize {
         quorum(self.nodes)
     }

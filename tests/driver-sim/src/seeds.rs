@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::Write as _;
 
 use crate::coverage::{Coverage, Situation, methods, settings};
-use crate::defaults::{self, Workload};
+use crate::defaults::{self, Deployment, Workload};
 use crate::run::run;
 use crate::scenario::{CommandFault, Feature, NodeFault};
 use crate::world::digest::Digest;
@@ -133,7 +133,7 @@ fn expected() -> impl Iterator<Item = &'static str> {
                 .map(|script| script.name()),
         )
         .chain(NodeFault::ALL.iter().map(|fault| fault.name()))
-        .chain(defaults::expected(Workload::Locks))
+        .chain(defaults::expected(Deployment::Plain, Workload::Locks))
         .chain(CommandFault::ALL.iter().map(|fault| fault.name()))
         .chain(Situation::ALL.iter().map(|situation| situation.name()))
 }

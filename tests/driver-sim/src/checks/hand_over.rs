@@ -42,7 +42,8 @@ impl State {
         self.count(Situation::TicketRefused.name());
         let refusals = self.count_nodes(|node| {
             self.acquires_of(call).any(|command| {
-                command.node == node && command.found.first() != call.ticket.as_ref()
+                self.replies_for(command.node, node)
+                    && command.found.first() != call.ticket.as_ref()
             })
         });
         let message = format_args!(

@@ -41,7 +41,7 @@ impl State {
             let replied = |node| {
                 reads
                     .clone()
-                    .any(|read| read.node == node && matches(read.holder.as_ref()))
+                    .any(|read| self.replies_for(read.node, node) && matches(read.holder.as_ref()))
             };
             self.count_nodes(replied) >= self.scenario.quorum()
         };

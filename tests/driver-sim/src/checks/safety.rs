@@ -207,7 +207,12 @@ impl State {
             .is_some_and(|at| self.is_disturbed(grant.client, node, at));
         // The release came first, and none could follow the acquire on its own connection.
         let was_overtaken = self.was_released_at(node, token) && self.links[grant.link].is_silent;
-        gave_up || was_overtaken || self.loses_release(node, token)
+        // Only a manager that goes on finds that the old primary alone has got its release.
+        let mut links = self.links.iter().filter(|it| it.client == grant.client);
+        let has_ended = links.all(|it| it.closed_by_client);
+        let is_unrepeated = has_ended && self.is_released_at_former(token);
+
+        gave_up || was_overtaken || is_unrepeated || self.loses_release(node, token)
     }
 
     fn was_released_at(&self, node: usize, token: Token) -> bool {

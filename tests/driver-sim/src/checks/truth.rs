@@ -40,6 +40,11 @@ impl State {
 
     /// Checks a release that has returned `Ok`.
     pub(crate) fn check_released(&mut self, token: Token) {
+        // The client repeats it at the current primary later. `check_no_key_is_left` demands that.
+        if self.is_released_at_former(token) {
+            return;
+        }
+
         if let Some(span) = self.history.leases[&token].config.hold_at_least() {
             return self.promise_span(token, millis(span));
         }
@@ -213,9 +218,11 @@ impl State {
             })
         };
         let outcome = |node: usize| &failure.quorum.nodes[node].outcome;
+        let state = &*self;
         let refusals = |node| {
-            self.acquires_of(call)
-                .filter(move |command| command.node == node && !command.is_done)
+            let is_at_node = move |command: &&Executed| state.replies_for(command.node, node);
+            let acquires = state.acquires_of(call).filter(is_at_node);
+            acquires.filter(|command| !command.is_done)
         };
         let invented = self
             .count_nodes(|node| *outcome(node) == Outcome::No && refusals(node).next().is_none());

@@ -30,6 +30,8 @@ pub(crate) struct Waits {
     holders: BTreeMap<Arc<str>, Holder>,
     /// Until when a fault at any client or node can have an effect on lines and watches.
     pub(crate) troubled_until: Millis,
+    /// Until when clients may look for another primary, and grant nothing.
+    pub(crate) paused_until: Millis,
     /// When a key that was read has last expired without a report.
     pub(crate) expired_at: Option<Millis>,
     /// Until when a line can have the place of a dead waiter.
@@ -157,7 +159,9 @@ impl State {
                 .iter()
                 .filter_map(|resource| self.expiry(node, resource));
             ends.fold(
-                self.now.max(self.disturbed_until[client][node]),
+                self.now
+                    .max(self.disturbed_until[client][node])
+                    .max(self.waits.paused_until),
                 Millis::max,
             )
         };

@@ -43,7 +43,7 @@ fn random_calls_pass_all_checks() {
             .map(|redirect| redirect.name())
             .chain(events)
             .chain(waking)
-            .chain(defaults::expected(Workload::Locks)),
+            .chain(defaults::expected(Deployment::Cluster, Workload::Locks)),
     );
 }
 

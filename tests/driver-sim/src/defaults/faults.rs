@@ -4,11 +4,12 @@
 
 use redlock_core::RestartGuard;
 
-use super::Workload;
+use super::{Deployment, Workload};
 use crate::choices::{Choices, Millis, millis};
 use crate::coverage::listed;
 use crate::scenario::NodeFault;
 use crate::sentinel::replace_frozen_primary;
+use crate::world::address::{Data, PAUSE, Routing};
 use crate::world::cache::{Policy, WITH_ROOM};
 use crate::world::cluster::events::{self, ClusterEvent};
 use crate::world::handle::{World, pause};
@@ -33,6 +34,10 @@ listed! {
         RestartFromSnapshot,
         /// The replica takes the place of the primary, with only the writes that it has confirmed.
         Failover,
+        /// The same, and the old primary stays a primary behind the same plain URL.
+        OldPrimaryStays,
+        /// The same after a crash, from which the old primary returns.
+        OldPrimaryReturns,
         ReplicaLags,
         ReplicaLoads,
         ReplicaFreezes,
@@ -67,11 +72,13 @@ impl FaultGroup {
         Self::Memory,
     ];
 
-    /// Returns the faults of this group, without those of an open gap.
-    pub(super) fn faults(self, workload: Workload) -> Vec<ServerFault> {
+    /// Returns the faults of this group that a scenario can have.
+    pub(super) fn faults(self, deployment: Deployment, workload: Workload) -> Vec<ServerFault> {
         let all = ServerFault::ALL.iter().copied();
         let of_group = all.filter(|fault| fault.group() == self);
-        of_group.filter(|fault| fault.is_used(workload)).collect()
+        of_group
+            .filter(|fault| fault.is_used(deployment, workload))
+            .collect()
     }
 }
 
@@ -82,6 +89,8 @@ impl ServerFault {
                 FaultGroup::Restarts
             }
             Self::Failover
+            | Self::OldPrimaryStays
+            | Self::OldPrimaryReturns
             | Self::ReplicaLags
             | Self::ReplicaLoads
             | Self::ReplicaFreezes
@@ -93,7 +102,15 @@ impl ServerFault {
         }
     }
 
-    fn is_used(self, workload: Workload) -> bool {
+    pub(super) const fn has_two_primaries(self) -> bool {
+        matches!(self, Self::OldPrimaryStays | Self::OldPrimaryReturns)
+    }
+
+    fn is_used(self, deployment: Deployment, workload: Workload) -> bool {
+        if self.has_two_primaries() {
+            return deployment == Deployment::Plain;
+        }
+
         // A flush deletes the items, and leaves nothing to check.
         !matches!((self, workload), (Self::Flush, Workload::Queue))
     }
@@ -150,6 +167,8 @@ async fn play(world: &World, fault: ServerFault, choices: &mut Choices) {
             await_guard(world, span).await;
         }
         ServerFault::Failover => fail_over(world, span.min(LONGEST_FAILOVER), choices).await,
+        ServerFault::OldPrimaryStays => keep_old_primary(world, span, choices).await,
+        ServerFault::OldPrimaryReturns => restart_old_primary(world, span, choices).await,
         ServerFault::ReplicaLags => {
             let lag = choices.one_of(&[20, 200, 700, 3_000, 20_000]);
             disturb_replica(world, ReplicaState::Lagging(lag), span, choices).await;
@@ -202,6 +221,64 @@ async fn fail_over(world: &World, span: Millis, choices: &mut Choices) {
     pause(span + 1).await;
 }
 
+/// Promotes the replica behind a plain URL. The old primary stays a primary for `span`, after the
+/// address has begun to lead to the new one.
+async fn keep_old_primary(world: &World, span: Millis, choices: &mut Choices) {
+    await_healthy_replica(world).await;
+
+    // A client notices only the loss of a replica of which it has had a sign.
+    world.state().cut_links_that_miss_replica();
+
+    // A client that dials before the address follows cannot find the new primary.
+    let mut clients = 0..world.scenario.clients.len();
+    let are_connected = clients.all(|client| world.state().is_connected(client));
+    let delay = if are_connected && world.scenario.command_faults.is_empty() {
+        choices.within(0..=PAUSE * 3 / 4)
+    } else {
+        0
+    };
+
+    let end = world.now() + delay + span;
+    world.state().expect_search(end);
+    world.state().promote_beside_primary(end);
+    pause(delay).await;
+
+    let routing = choices.one_of(&[Routing::Current, Routing::Both]);
+    world.state().set_routing(routing);
+    pause(span).await;
+
+    world.state().demote_behind_address();
+    await_healthy_replica(world).await;
+}
+
+/// Crashes the primary behind a plain URL, and promotes its replica. The old primary returns, and
+/// stays a primary for `span` after its guard.
+async fn restart_old_primary(world: &World, span: Millis, choices: &mut Choices) {
+    await_healthy_replica(world).await;
+
+    let (outage, returns_after) = (choices.within(1..=3_000), choices.within(0..=2_000));
+    let promoted_at = world.now() + outage;
+    world.state().crash_behind_address(promoted_at);
+    pause(outage).await;
+
+    let end = promoted_at + returns_after + GUARD + span;
+    world.state().promote_without_replica(end);
+    pause(returns_after).await;
+
+    world
+        .state()
+        .restart_former(choices.one_of(&[Data::Empty, Data::Snapshot]));
+
+    // Only a client that dials can meet the old primary.
+    let dial_after = choices.within(0..=GUARD + span);
+    pause(dial_after).await;
+    world.state().begin_fault(NodeFault::KillClients, 0, 0);
+    pause(GUARD + span - dial_after).await;
+
+    world.state().demote_behind_address();
+    await_healthy_replica(world).await;
+}
+
 /// Puts the replica into this state for `span` or longer, and waits until each write needs it again.
 async fn disturb_replica(
     world: &World,
@@ -216,8 +293,16 @@ async fn disturb_replica(
         state.disturb_replica(server, replica_state, span);
         state.faults_end_at = state.faults_end_at.max(end);
         state.expect_late_confirmations(end);
-    }
 
+        if replica_state == ReplicaState::Gone && state.scenario.has_one_address() {
+            state.expect_search(end);
+        }
+    }
+    await_healthy_replica(world).await;
+}
+
+async fn await_healthy_replica(world: &World) {
+    let server = world.state().primary();
     while !world.state().has_healthy_replica(server) {
         pause(100).await;
     }

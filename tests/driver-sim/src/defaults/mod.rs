@@ -39,7 +39,7 @@ impl Deployment {
     /// Puts the clients of a scenario into this deployment.
     pub(crate) fn deploy(self, seed: u64, scenario: Scenario, choices: &mut Choices) -> Scenario {
         match self {
-            Self::Plain => scenario,
+            Self::Plain => behind_one_address(scenario),
             Self::Sentinel => behind_sentinels(seed, scenario, choices),
             Self::Cluster => on_cluster(scenario, choices),
         }
@@ -75,9 +75,12 @@ pub(crate) fn alternate(
 }
 
 /// Returns the names of the faults that the scenarios with the default settings must use.
-pub(crate) fn expected(workload: Workload) -> impl Iterator<Item = &'static str> {
+pub(crate) fn expected(
+    deployment: Deployment,
+    workload: Workload,
+) -> impl Iterator<Item = &'static str> {
     let groups = FaultGroup::ALL.into_iter();
-    let faults = groups.flat_map(move |group| group.faults(workload));
+    let faults = groups.flat_map(move |group| group.faults(deployment, workload));
     faults.map(|fault| fault.name())
 }
 
@@ -107,9 +110,14 @@ fn choose(
     restrict_to_group(&mut scenario, group, deployment, choices);
 
     // The first fault is not left to chance, so that a few seeds have each.
-    scenario.server_faults = group.faults(workload);
+    scenario.server_faults = group.faults(deployment, workload);
     if let Some(first) = (round as usize).checked_rem(scenario.server_faults.len()) {
         scenario.server_faults.rotate_left(first);
+    }
+
+    // Only `INFO` tells two primaries apart.
+    if !scenario.has_info {
+        scenario.server_faults.retain(|it| !it.has_two_primaries());
     }
 
     let clients = 0..choices.within(2..=4);
@@ -176,6 +184,16 @@ fn restrict_to_group(
     if group == FaultGroup::Replicas && deployment == Deployment::Plain && choices.one_in(3) {
         scenario.node_faults.push(NodeFault::Failover);
     }
+}
+
+/// Gives the clients the distance to the old primary that their address may lead to.
+fn behind_one_address(mut scenario: Scenario) -> Scenario {
+    if scenario.has_one_address() {
+        for client in &mut scenario.clients {
+            client.distances.push(client.distances[0]);
+        }
+    }
+    scenario
 }
 
 fn client(scenario: &Scenario, workload: Workload, choices: &mut Choices) -> Client {

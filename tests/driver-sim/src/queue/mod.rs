@@ -32,7 +32,7 @@ fn queue_passes_all_checks() {
         200,
         scripts
             .chain(held_back)
-            .chain(defaults::expected(Workload::Queue))
+            .chain(defaults::expected(Deployment::Plain, Workload::Queue))
             .chain(CommandFault::ALL.iter().map(|fault| fault.name())),
     );
 }
@@ -98,9 +98,15 @@ async fn phases(world: World, mut choices: Choices) {
     let counts = open[0].queue.counts().await.unwrap();
     let has_had_faults =
         (0..scenario.clients.len()).any(|client| world.state().is_disturbed(client, 0, 0));
+
+    // A closed queue repeats nothing that only an old primary has got.
+    let has_closed_at_former = (0..scenario.clients.len()).any(|client| {
+        let state = world.state();
+        state.closed_at[client].is_some() && state.has_used_former(client)
+    });
     world.state().require(
         "leftover",
-        has_had_faults || counts.claimed == 0,
+        has_had_faults || has_closed_at_former || counts.claimed == 0,
         format_args!("{counts:?}"),
     );
 

@@ -384,11 +384,11 @@ impl Worker {
         if claim.check().is_ok() && !self.ledger().removed.contains(claim.id()) {
             let (id, fence) = (claim.id(), claim.fencing_token().unwrap().get());
             let mut state = self.world.state();
-            let last = state.servers[0].queue.granted[id];
+            let last = state.servers[0].queue.granted.get(id).copied();
             state.require(
                 "exclusion",
-                last == fence,
-                format_args!("{id} is valid as {fence}, and was granted as {last}"),
+                last == Some(fence),
+                format_args!("{id} is valid as {fence}, and was granted as {last:?}"),
             );
         }
     }

@@ -36,7 +36,10 @@ fn random_calls_pass_all_checks() {
             .chain(waking)
             .chain(access)
             .chain(failovers)
-            .chain(defaults::expected(Workload::Locks)),
+            .chain(defaults::expected(
+                defaults::Deployment::Sentinel,
+                Workload::Locks,
+            )),
     );
 }
 

@@ -168,6 +168,7 @@ impl State {
         let node = self.node_of(number);
         self.servers[node].lines.restart_empty();
         self.faults_end_at = self.faults_end_at.max(at);
+        self.inherit_by_restart(number);
 
         let server = &mut self.servers[number];
         server.memory.restart_with_data();

@@ -46,7 +46,7 @@ impl State {
         let texts = sections.iter().map(|section| match *section {
             "server" => self.server_section(server),
             "memory" => self.servers[server].cache.memory_section(),
-            "stats" => self.servers[server].cache.stats_section(),
+            "stats" => self.stats_section(server),
             "replication" => self.replication_section(link),
             _ => panic!("the simulated server does not know this section: {section}"),
         });
@@ -68,14 +68,27 @@ impl State {
 
     fn server_section(&self, number: usize) -> String {
         let server = &self.servers[number];
-        let restarts = server.memory.restarts();
 
         // Redis subtracts two readings of a clock of whole seconds.
-        let uptime = server
-            .started_at
-            .map_or(1_000_000, |at| self.now / 1_000 - at / 1_000);
+        let uptime = match server.started_at {
+            Some(at) => self.now / 1_000 - at / 1_000,
+            None => self.now / 1_000 + server.lineage.first_uptime(),
+        };
 
-        format!("# Server\r\nrun_id:{number}-{restarts}\r\nuptime_in_seconds:{uptime}\r\n")
+        let id = self.run_id(number);
+        format!("# Server\r\nrun_id:{id}\r\nuptime_in_seconds:{uptime}\r\n")
+    }
+
+    fn stats_section(&self, number: usize) -> String {
+        let server = &self.servers[number];
+        let syncs = if self.scenario.has_replicas {
+            self.replica_known_to(number).syncs(self.now)
+        } else {
+            0
+        };
+
+        let text = server.cache.stats_section() + &server.lineage.stats_fields();
+        format!("{text}sync_full:{syncs}\r\nsync_partial_ok:0\r\n")
     }
 
     fn replication_section(&mut self, link: usize) -> String {
@@ -96,12 +109,31 @@ impl State {
             write!(text, "slave{place}:{fields}\r\n").unwrap();
         }
 
-        // The id changes with each restart and each promotion.
         let server = self.links[link].server;
-        let restarts = self.servers[server].memory.restarts();
-        let promotions = self.replica_known_to(server).promotions();
-        let id = format!("{server}-{restarts}-{promotions}");
-        format!("{text}master_replid:{id}\r\nmaster_repl_offset:{offset}\r\n")
+        let id = self.stream_id(server);
+        write!(
+            text,
+            "master_replid:{id}\r\nmaster_repl_offset:{offset}\r\n"
+        )
+        .unwrap();
+
+        let lineage = &self.servers[server].lineage;
+        let has_backlog = u8::from(count > 0 || self.has_had_replica(server));
+        format!(
+            "{text}{}repl_backlog_active:{has_backlog}\r\n",
+            lineage.replication_fields()
+        )
+    }
+
+    /// Returns whether a server has had a replica since its start, or the stream of one that has.
+    fn has_had_replica(&self, number: usize) -> bool {
+        let server = &self.servers[number];
+
+        // Each other server has its replica right after a restart.
+        let has_started_alone =
+            self.is_former_behind_address(number) && server.started_at.is_some();
+        let has_own_backlog = self.scenario.has_replicas && !has_started_alone;
+        has_own_backlog || server.lineage.has_inherited_backlog()
     }
 
     fn replication(&mut self, link: usize) -> Replication {
@@ -118,9 +150,12 @@ impl State {
         }
 
         self.acknowledge_arrived_writes(server);
+        let replicas = self.listed_replicas(server);
+        self.links[link].has_seen_replica |= !replicas.is_empty();
+
         Replication::Primary {
             offset: self.replica_known_to(server).primary_offset(),
-            replicas: self.listed_replicas(server),
+            replicas,
         }
     }
 

@@ -26,6 +26,8 @@ pub(crate) struct Link {
     pub(crate) periodic_infos: u64,
     /// The last count of evictions that its server has reported on it.
     pub(super) reported_evictions: u64,
+    /// Whether a list on it has had a replica.
+    pub(super) has_seen_replica: bool,
     /// Whether any of its commands has named a key.
     pub(super) has_served: bool,
     /// When the client has last read bytes from it.

@@ -1,5 +1,6 @@
 //! Everything around the library: time, tasks, the network and the servers.
 
+pub(crate) mod address;
 mod blocking;
 pub(crate) mod cache;
 pub(crate) mod capacity;
@@ -11,6 +12,7 @@ pub(crate) mod handle;
 pub(crate) mod history;
 mod info;
 mod line;
+mod lineage;
 pub(crate) mod link;
 mod network;
 pub(crate) mod pods;

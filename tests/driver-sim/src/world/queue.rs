@@ -12,6 +12,7 @@ use crate::choices::duration;
 
 /// On a cluster, its keys have the first tag.
 pub(crate) const NAME: &str = "a";
+const ITEMS: &str = "{a}:items";
 pub(super) const ADDED: &str = "{a}:added";
 
 /// The situations in which calls share a script.
@@ -151,6 +152,19 @@ impl State {
             self.invalidate(node, ADDED);
         }
         encode(&reply)
+    }
+
+    /// Returns whether the queue at a node has an item with this id.
+    pub(crate) fn has_item(&self, node: usize, id: &str) -> bool {
+        let mut keys = self.servers[node].memory.clone();
+        let remove = redlock_claims::SCRIPTS
+            .iter()
+            .find(|it| it.kind() == QueueScript::Remove);
+
+        let reply = remove
+            .unwrap()
+            .execute(&mut keys, self.instant(), ITEMS, &[id.as_bytes()]);
+        reply == Reply::Int(1)
     }
 
     fn wake_line(&mut self, node: usize, line: &str, arguments: &[&str]) -> String {

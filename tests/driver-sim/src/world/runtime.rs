@@ -212,7 +212,9 @@ impl Simulated {
         let server = if has_pods {
             self.world.reach_pod(self.client, host, *port).await
         } else {
-            self.world.state().resolve(host, *port)
+            let mut state = self.world.state();
+            let server = state.resolve(host, *port);
+            state.follow_address(self.client, server)
         };
         self.world.state().on_contact(self.client, server);
         let is_dropped = {

@@ -8,12 +8,14 @@ use std::task::Waker;
 
 use redlock_core::{Instant, MemoryNode, Pttl, Token};
 
+use super::address::Address;
 use super::cache::Cache;
 use super::cluster::partition::Partition;
 use super::cluster::{Cluster, MEMBERS};
 use super::data_loss::Disk;
 use super::digest::{Digest, Traffic};
 use super::history::History;
+use super::lineage::Lineage;
 use super::link::{Event, Link};
 use super::pods::deployment::Pods;
 use super::protocol::{Script, parse_token};
@@ -38,6 +40,7 @@ pub(crate) struct State {
     pub(crate) servers: Vec<Server>,
     /// Empty, unless the servers form clusters.
     pub(crate) clusters: Vec<Cluster>,
+    pub(super) address: Address,
     /// Set while some members of the first cluster are cut off from the others.
     pub(super) partition: Option<Partition>,
     /// Set if the servers are those of pods, whose sentinels act by themselves.
@@ -103,6 +106,7 @@ pub(crate) struct Server {
     pub(crate) replica: Replica,
     pub(super) cache: Cache,
     pub(super) disk: Disk,
+    pub(super) lineage: Lineage,
     /// The times whose writes a failover or a crash has lost.
     pub(super) lost_writes: Vec<RangeInclusive<Millis>>,
     /// Set if it is a sentinel.
@@ -138,11 +142,13 @@ impl State {
         let (clusters, servers) = match scenario.sentinels {
             Some(_) => (0, SENTINELS.end),
             None if scenario.is_cluster => (2, 2 * MEMBERS),
+            None if scenario.has_one_address() => (0, FORMER + 1),
             None => (0, scenario.nodes),
         };
         let server = |number| match scenario.sentinels {
             Some(_) if number == FORMER => Server {
                 read_only_until: Millis::MAX,
+                lineage: Lineage::new(number),
                 ..Server::default()
             },
             Some(_) if number > FORMER => Server {
@@ -152,6 +158,7 @@ impl State {
             // An earlier client has left the mark of the restart guard.
             _ => Server {
                 scripts: vec![Script::Mark],
+                lineage: Lineage::new(number),
                 forbidden: if scenario.has_info { &[] } else { &["INFO"] },
                 ..Server::default()
             },
@@ -161,6 +168,7 @@ impl State {
         Self {
             now: 0,
             servers: (0..servers).map(server).collect(),
+            address: Address::default(),
             partition: None,
             pods: None,
             failovers: 0,

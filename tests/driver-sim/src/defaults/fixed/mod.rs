@@ -1,5 +1,6 @@
 //! Plays fixed scenarios with the default settings. That of a gap must fail while the gap is open.
 
+mod address;
 mod late_replica;
 mod partition;
 

@@ -198,6 +198,7 @@ impl State {
 
     pub(super) fn fail_over(&mut self, node: usize) {
         self.note(format_args!("FAULT the replica of node {node} is promoted"));
+        self.inherit_by_promotion(node);
         let keys = self.promote(node);
         self.replace_keys(node, keys);
         self.servers[node].scripts.clear();

@@ -22,6 +22,8 @@ pub(crate) struct Replica {
     /// Until then, clients with the default settings may go on without it.
     optional_until: Millis,
     promotions: u64,
+    /// How many faults have made it load a copy, or will when they end.
+    copies: u64,
 }
 
 /// What is wrong with a replica.
@@ -81,6 +83,16 @@ impl Replica {
         FIRST_OFFSET + self.writes
     }
 
+    pub(crate) fn confirmed_offset(&self) -> u64 {
+        FIRST_OFFSET + self.confirmed.writes
+    }
+
+    /// Returns how often it has asked for a copy of the primary, which includes its first one.
+    pub(crate) fn syncs(&self, now: Millis) -> u64 {
+        let is_gone = self.state(now) == Some(ReplicaState::Gone);
+        1 + self.copies - u64::from(is_gone)
+    }
+
     /// Returns how often a replica has taken the place of this primary.
     pub(crate) const fn promotions(&self) -> u64 {
         self.promotions
@@ -128,7 +140,7 @@ impl Replica {
         port: u16,
         now: Millis,
     ) -> Option<ListedReplica> {
-        let confirmed = FIRST_OFFSET + self.confirmed.writes;
+        let confirmed = self.confirmed_offset();
         let since = self.fault.map_or(now, |it| it.since);
 
         let (offset, silence) = match self.state(now) {
@@ -180,6 +192,10 @@ impl Replica {
         since: Millis,
         until: Millis,
     ) {
+        if matches!(state, ReplicaState::Loading | ReplicaState::Gone) {
+            self.copies += 1;
+        }
+
         self.fault = Some(Fault {
             state,
             since,
