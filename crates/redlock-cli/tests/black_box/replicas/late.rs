@@ -133,6 +133,9 @@ fn in_each_deployment(fault: Fault) {
             let named = thread::Builder::new().name(format!("{kind:?}, {fault:?}"));
             let play = move || runtime().block_on(play(&Deployment::start(kind), fault));
             named.spawn_scoped(scope, play).unwrap();
+
+            // Each fault begins with a burst of processes. Three at once would overload a small machine.
+            thread::sleep(seconds(2));
         }
     });
 }
@@ -322,7 +325,8 @@ impl Scene<'_> {
             let left = self.servers.primary().pttl(&resource(name));
             let left = ms(left.try_into().expect("the key has an expiry"));
             let lasts = since_return.elapsed() + left;
-            if lasts + promised(ms(500)) >= ttl {
+            // A wait within the operation timeout is not made up for.
+            if lasts + promised(seconds(1)) >= ttl {
                 return;
             }
 
