@@ -111,7 +111,7 @@ fn replica_confirms_if_info_is_forbidden_hides_it_or_has_no_offsets() {
         |it| it.refuse("INFO"),
         |it| {
             it.fields
-                .retain(|name, _| name != "connected_slaves" && name != "master_repl_offset")
+                .retain(|name, _| name != "connected_slaves" && name != "master_repl_offset");
         },
         |it| it.set("slave0:ip=0.0.0.0,port=0,state=online,offset=0,lag=0"),
         |it| it.set("slave0:ip=a,port=1,state=online,lag=99"),
