@@ -9,7 +9,7 @@ use crate::redis::rules::outbox::{Notice, Output};
 use crate::redis::rules::pipeline::{
     EndedTry, Findings, Hold, QueryReply, Topics, is_executed_write,
 };
-use crate::redis::rules::server::succession::{Found, may_be_replaced};
+use crate::redis::rules::server::succession::Found;
 use crate::request::{Request, Role};
 
 /// Looking for a successor.
@@ -22,7 +22,7 @@ impl<S> NodeMachine<S> {
     /// Returns whether a dial with this result must open further connections, and take the current
     /// one of the primaries that they lead to.
     pub(crate) fn must_compare(&self, greeting: &Greeting) -> bool {
-        self.follows_address() && may_be_replaced(greeting)
+        self.follows_address() && self.succession.must_compare(greeting)
     }
 
     /// Takes the result of a dial. Returns whether the current connection stays in its place: the

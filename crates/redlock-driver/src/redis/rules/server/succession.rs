@@ -116,6 +116,18 @@ impl Succession {
         Some(last_look.saturating_add(MAX_LOOK_TIME))
     }
 
+    /// Returns whether a dial with this result must look for a successor.
+    ///
+    /// A server that this node has known without a replica has only restarted. Further connections
+    /// would delay the restores of held leases there, and load it with handshakes.
+    pub(crate) fn must_compare(&self, greeting: &Greeting) -> bool {
+        let was_alone = self.primary.is_some() && !self.is_replicated();
+        let lineage = greeting.server.lineage.as_ref();
+        let is_still_alone = was_alone && !lineage.is_some_and(Lineage::has_backlog);
+
+        !is_still_alone && may_be_replaced(greeting)
+    }
+
     /// Compares the server of a new connection with the current primary.
     pub(crate) fn compare(&self, now: Instant, greeting: Option<&Greeting>) -> Found {
         let found = greeting.and_then(|it| it.server.lineage.as_ref());
@@ -255,7 +267,7 @@ impl Succession {
 
 /// Returns whether the primary that a dial has found may have a successor at the same address: no
 /// replica follows it, and it may have had one.
-pub(crate) fn may_be_replaced(greeting: &Greeting) -> bool {
+fn may_be_replaced(greeting: &Greeting) -> bool {
     let (Some(lineage), Some(list)) = (&greeting.server.lineage, &greeting.server.replication)
     else {
         return false;
