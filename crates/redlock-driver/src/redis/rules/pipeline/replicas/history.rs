@@ -433,6 +433,15 @@ impl ReplicaHistory {
         replicas.map(|it| Arc::clone(&it.address)).collect()
     }
 
+    /// Returns whether all replicas answer the primary, and none has been late.
+    pub(super) fn do_all_work(&self) -> bool {
+        let recently = self.listed_at.saturating_sub(MISSED_ACK);
+        let works = |it: &Replica| {
+            matches!(it.progress, Progress::At(_)) && !it.is_ruled_out && it.heard_at >= recently
+        };
+        self.replicas.iter().all(works)
+    }
+
     /// Returns whether lists show how far each replica has come.
     pub(super) const fn has_offsets(&self) -> bool {
         self.offset.is_some()

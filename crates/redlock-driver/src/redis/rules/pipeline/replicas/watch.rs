@@ -403,7 +403,10 @@ impl ReplicaWatch {
         self.leaves_out_replicas = !left_out.is_empty();
 
         if self.leaves_out_replicas {
-            return (!had_left_out).then_some(ReplicaEvent::RuledOut(left_out));
+            // Sentinels leave out a replica with the priority 0, and one that has just joined. Neither
+            // is a failure, and cron would mail each warning.
+            let is_news = !had_left_out && !self.history.do_all_work();
+            return is_news.then_some(ReplicaEvent::RuledOut(left_out));
         }
         let is_back = self.is_confirming() && (had_left_out || is_confirmed);
         is_back.then_some(ReplicaEvent::Back)

@@ -399,6 +399,18 @@ fn only_the_replica_that_sentinels_promote_first_confirms() {
 }
 
 #[test]
+fn replica_that_sentinels_leave_out_is_reported_only_if_it_does_not_work() {
+    for (silence, is_reported) in [(1, false), (6, true)] {
+        let mut reply = QueryReply::missing(Query::NONE);
+        reply.server.replication = Some(list(&[("other:1", 90, silence)]));
+
+        let mut watch = ReplicaWatch::new(Topics::REPLICATION);
+        let findings = watch.on_reply(at(10_000), (0, Duration::ZERO), &reply, SENTINELS);
+        assert_eq!(findings.event.is_some(), is_reported, "{silence}");
+    }
+}
+
+#[test]
 fn refused_wait_lets_writes_count_and_a_demotion_fails_them() {
     let replicas = || list(&[("a:1", 90, 0)]);
     for (code, message, counts) in [
