@@ -153,6 +153,11 @@ impl DialQuery {
     ) -> Result<NextQuery, Cause> {
         let (step, replies) = match (mem::replace(&mut self.step, Step::Info), result) {
             (Step::TestPeer(first_cause), Err(_)) => return Err(first_cause),
+            // A proxy may close the connection at `HELLO` or `WAIT`. The next one makes no count.
+            (Step::CountReplicas(..), Err(cause)) if is_closed(&cause) => {
+                self.forget_replies();
+                return Ok(NextQuery::Reconnect(cause));
+            }
             (Step::CountReplicas(..), Err(cause)) => return Err(cause),
             (_, Err(cause)) => return self.on_failure(cause),
             (step, Ok(replies)) => (step, replies),
@@ -182,10 +187,8 @@ impl DialQuery {
     }
 
     fn on_failure(&mut self, cause: Cause) -> Result<NextQuery, Cause> {
-        let has_no_reason = matches!(cause.problem(), Problem::Other | Problem::Reset);
-        let is_closed = cause.step() == Some(ConnectStep::Reply) && has_no_reason;
-        self.server = ServerState::default();
-        self.mark = self.mark.as_ref().map(|_| Mark::plain());
+        let is_closed = is_closed(&cause);
+        self.forget_replies();
 
         match self.on_close {
             OnClose::TestPeer if is_closed => {
@@ -199,6 +202,11 @@ impl DialQuery {
             }
             _ => Err(cause),
         }
+    }
+
+    fn forget_replies(&mut self) {
+        self.server = ServerState::default();
+        self.mark = self.mark.as_ref().map(|_| Mark::plain());
     }
 
     /// Takes the replies to `INFO` and, with a guard, to the read of the plain mark.
@@ -313,6 +321,12 @@ fn judge_error(cause: Cause) -> Result<RunReply, Cause> {
         _ if cause.problem() == Problem::MaxClients => Err(cause),
         _ => Ok(RunReply::Unsupported),
     }
+}
+
+/// Returns whether the peer has closed the connection at a query, and given no reason.
+fn is_closed(cause: &Cause) -> bool {
+    let has_no_reason = matches!(cause.problem(), Problem::Other | Problem::Reset);
+    cause.step() == Some(ConnectStep::Reply) && has_no_reason
 }
 
 #[cfg(test)]

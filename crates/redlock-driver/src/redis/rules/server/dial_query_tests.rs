@@ -55,6 +55,19 @@ fn report(greeting: Result<Greeting, Cause>) -> RunReport {
 }
 
 #[test]
+fn proxy_that_closes_the_connection_at_the_count_of_replicas_can_be_used() {
+    let query = guarded().with_count(CountScope::Whole);
+    let greeting = || Ok(vec![info(YOUNG), Reply::Ok]);
+
+    let (sent, greeting) = play(query, [greeting(), Err(closed()), greeting()]);
+    assert_eq!(
+        sent,
+        ["INFO EVALSHA", "HELLO WAIT", "reconnect", "INFO EVALSHA"]
+    );
+    assert!(report(greeting).is_marked);
+}
+
+#[test]
 fn one_round_trip_shows_the_run_and_its_mark() {
     for (reply, is_marked) in [(Reply::Ok, true), (no_mark(), false)] {
         let (sent, greeting) = play(guarded(), [Ok(vec![info(YOUNG), reply])]);
