@@ -49,6 +49,8 @@ struct Connection {
     /// `None` until the relay has connected. A connection in the black hole never gets one.
     server: Option<TcpStream>,
     black_hole: bool,
+    /// It was opened by a client that is cut off, so no partition would have let it reach the server.
+    is_unreached: bool,
     /// Whether the next request starts a round trip: the client has got a reply, or has not sent anything yet.
     replied: bool,
     /// The first bytes of its requests, which tell who has connected.
@@ -105,6 +107,7 @@ impl Shared {
             client: client.try_clone().ok()?,
             server: None,
             black_hole: state.black_hole,
+            is_unreached: false,
             replied: true,
             greeting: String::new(),
             requests: ByteQueue::default(),
@@ -171,6 +174,12 @@ impl Shared {
 
     /// Marks the end of one direction.
     pub(super) fn ended(&self, id: usize, direction: Direction) {
+        // Clients that are cut off dial again and again, and would use up all connections.
+        let is_unreached = self.lock().open.get(&id).is_some_and(|it| it.is_unreached);
+        if is_unreached && matches!(direction, Direction::Requests) {
+            return self.close(id);
+        }
+
         self.change_queue(id, direction, |queue| queue.end(now()));
     }
 
@@ -327,6 +336,7 @@ impl State {
         greeting.push_str(&String::from_utf8_lossy(&bytes[..room.min(bytes.len())]));
 
         if self.cut_off.iter().any(|text| greeting.contains(text)) {
+            connection.is_unreached = true;
             connection.silence();
         }
     }
