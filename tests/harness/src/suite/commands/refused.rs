@@ -42,7 +42,7 @@ pub async fn lease_needs_only_scripts<R: Adapter>() {
         let mut calls = Vec::new();
         eventually::<R>("the lease is renewed", ms(60_000), || {
             calls.append(&mut server.calls());
-            calls.retain(|name| name != "INFO");
+            calls.retain(|name| !matches!(&**name, "INFO" | "HELLO" | "WAIT"));
             calls.len() >= 3
         })
         .await;

@@ -145,7 +145,8 @@ pub async fn name_with_a_new_address_is_followed<R: Adapter>() {
             lock = lock.fencing(key("name-fence"));
         }
         lock.acquire().await.unwrap().release().await.unwrap();
-        assert_eq!(name.connections(), 1);
+        // In the second round the server has been a replica, so a dial compares it with three others.
+        assert!(name.connections() <= if fenced { 4 } else { 1 });
         redis::cmd("REPLICAOF")
             .arg("127.0.0.1")
             .arg(new.port())

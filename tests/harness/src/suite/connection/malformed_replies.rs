@@ -66,8 +66,9 @@ pub async fn surplus_reply_is_not_used_for_the_next_command<R: Adapter>() {
             b"$-1\r\n".to_vec()
         })
     });
-    let manager: Manager<R> =
-        Manager::single(server.url(), long_timeouts().build().unwrap()).unwrap();
+    // The server would claim a replica, and a `WAIT` would get the surplus reply.
+    let config = long_timeouts().replicas(0).build().unwrap();
+    let manager: Manager<R> = Manager::single(server.url(), config).unwrap();
     let _lease = manager.lock("first").acquire().await.unwrap();
     let second = manager.lock("second").acquire().await;
     assert_matches!(second, Err(Error::NotAcquired(_)));

@@ -8,7 +8,7 @@ use redlock_tokio::{ConfigBuilder, Manager};
 
 use crate::access::{Access, reload_certificates, run};
 use crate::form;
-use crate::load::Load;
+use crate::load::{LIMIT_WITHOUT_REPLICA, Load};
 
 pub(crate) fn replace_a_client() {
     let (server, mut load) = start(&Access::plain());
@@ -49,7 +49,9 @@ pub(crate) fn move_a_name() {
     let name = Relay::start(old.address());
     let load = Load::start(client(&access, &name.url(), form::config()));
     load.outage("the name has moved", || move_name(&name, &old, &new));
-    load.step("the old server is stopped", || old.shut_down());
+    load.step_within(LIMIT_WITHOUT_REPLICA, "the old server is stopped", || {
+        old.shut_down()
+    });
     load.finish(|| new.keys());
 }
 
@@ -77,7 +79,9 @@ pub(crate) fn restart(server: &Server) {
 pub(super) fn replicate(load: &Load, primary: &Server) {
     let replica = Server::builder().direct().start();
     load.step("the replica follows", || replica.follow(primary));
-    load.step("the replica is stopped", || replica.shut_down());
+    load.step_within(LIMIT_WITHOUT_REPLICA, "the replica is stopped", || {
+        replica.shut_down()
+    });
 }
 
 pub(super) fn move_name(name: &Relay, old: &Server, new: &Server) {

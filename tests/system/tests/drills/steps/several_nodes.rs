@@ -9,7 +9,7 @@ use redlock_tokio::{ConfigBuilder, Manager};
 use super::one_redis::{move_name, replicate, url};
 use crate::access::{Access, reload_certificates};
 use crate::form::{self, is_long};
-use crate::load::{HOLD, Load, keys_of};
+use crate::load::{HOLD, LIMIT_WITHOUT_REPLICA, Load, keys_of};
 
 pub(crate) fn replace_a_client() {
     let (nodes, mut load) = start(&Access::plain(), form::config());
@@ -73,7 +73,9 @@ pub(crate) fn move_a_name() {
         form::config(),
     ));
     load.outage("the name has moved", || move_name(&name, &old, &new));
-    load.step("the old server is stopped", || old.shut_down());
+    load.step_within(LIMIT_WITHOUT_REPLICA, "the old server is stopped", || {
+        old.shut_down()
+    });
     thread::sleep(HOLD);
     // Without another node, clients need the new server.
     take_down(&load, &second, Duration::ZERO);
