@@ -90,6 +90,8 @@ pub struct Plan {
     pub waits_for_admission: bool,
     /// Whether an attempt that only lacks replies stays open, and is repeated if its connection breaks.
     pub stays_open: bool,
+    /// For how long its acquire may wait for replicas. With a value, each yes is deferred until its reply arrives.
+    pub awaits_replicas: Option<u8>,
     /// Whether it waits in a line: it begins with a pause, may skip attempts, and gives a hinted one its full timeout.
     pub waits_in_line: bool,
     /// Whether its runtime may stop, which ends the lease or abandons it unused.
@@ -283,6 +285,7 @@ impl Plan {
             takes_over: false,
             waits_for_admission: false,
             stays_open: false,
+            awaits_replicas: None,
             waits_in_line: false,
             stops: false,
             wall_clock: None,

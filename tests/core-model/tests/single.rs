@@ -595,6 +595,24 @@ fn open_attempts() {
     );
 }
 
+/// A replica confirms an acquire or an extension in time, after its timeout, or never.
+#[test]
+fn replies_that_wait_for_replicas() {
+    let holder = Plan {
+        awaits_replicas: Some(3),
+        extensions: 1,
+        ttls: vec![5],
+        ..Plan::once()
+    };
+    let setup = Setup {
+        ttl: 5,
+        timeout: 1,
+        coverage: vec![Coverage::AcquiredOverdue, Coverage::Renewed],
+        ..Setup::new(1, 6, [holder, Plan::once()])
+    };
+    verify(&setup, 64_576);
+}
+
 /// The command on a dead connection may be executed after the repetition of its attempt.
 #[test]
 fn open_attempts_and_a_dead_connection() {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use redlock_core::{
-    CommandId, Error, Event, Fault, Instant, LeaseMachine, LeaseState, NodeId, Output, Override,
-    Patience, Reply, Ticket, Token, Ttl,
+    Cause, CauseKind, CommandId, Error, Event, Fault, Instant, LeaseMachine, LeaseState, NodeId,
+    Output, Override, Patience, Reply, Ticket, Token, Ttl,
 };
 
 use super::choices::reply;
@@ -302,6 +302,18 @@ impl Client {
     pub(crate) fn skip_attempts_until(&mut self, until: Instant) {
         self.set(|machine| machine.skip_attempts_until(until));
         self.promises.driver.on_skip(until);
+    }
+
+    pub(crate) fn limit_wait_for_replicas(&mut self, until: Instant) {
+        self.set(|machine| machine.limit_wait_for_replicas(until));
+    }
+
+    pub(crate) fn defer(&mut self, now: Instant, id: CommandId) {
+        let ((), outputs) = self.input(now, true, |machine| {
+            machine.handle_deferral(now, id, Cause::new(CauseKind::NotReplicated));
+        });
+        self.promises.driver.on_deferred();
+        self.process(outputs);
     }
 
     pub(crate) fn stop_holding(&mut self, now: Instant) {

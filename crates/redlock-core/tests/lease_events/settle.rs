@@ -103,6 +103,15 @@ fn deadline(client: &Client, now: Instant) -> Instant {
         config.operation_timeout(),
         config.retry_delay(),
     );
+
+    // A round may wait for replicas for as long as its lease is valid.
+    let held_until = client.machine().valid_until().unwrap_or(now);
+    let now = if client.promises().driver.has_deferred() {
+        held_until.max(now.saturating_add(config.ttl().as_duration()))
+    } else {
+        now
+    };
+
     let further = round * client.promises().driver.further_timeouts();
     match client.promises().acquiring() {
         // One round and a pause of up to 150 % for each attempt, and a tenth of a round for replies that explain the

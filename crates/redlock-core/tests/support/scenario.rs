@@ -130,6 +130,7 @@ pub(crate) fn scenario(nodes: Nodes) -> impl Strategy<Value = Scenario> {
         (Kind::PassToTimer, 1),
         (Kind::Restart, 1),
         (Kind::MissingKey, 1),
+        (Kind::ExecuteAndDefer, 1),
     ];
     let frequent: Vec<_> = frequent
         .into_iter()

@@ -96,8 +96,13 @@ impl Client {
                         .unwrap(),
                     None => self.machine.acquire(at, plan.patience(now)).unwrap(),
                 }
+                if let Some(limit) = plan.awaits_replicas {
+                    self.machine.limit_wait_for_replicas(instant(now + limit));
+                }
+
                 self.acquires_left -= 1;
-                self.acquire_by = Some(now + longest_acquire(setup, client));
+                let for_replicas = plan.awaits_replicas.unwrap_or(0);
+                self.acquire_by = Some(now + longest_acquire(setup, client) + for_replicas);
             }
             Request::Extend(ttl) => {
                 let extended = if plan.hands_over {
@@ -109,7 +114,8 @@ impl Client {
                 if extended.is_ok() {
                     // The extension may have to wait for a renewal that has just begun.
                     let rounds = 1 + u8::from(plan.renewal.is_some());
-                    self.extend_by = Some(now + rounds * setup.timeout);
+                    let for_replicas = plan.awaits_replicas.map_or(0, |_| setup.ttl);
+                    self.extend_by = Some(now + rounds * setup.timeout + for_replicas);
                 }
                 self.extensions_left -= 1;
             }

@@ -222,7 +222,17 @@ impl World {
     fn execute(&mut self, setup: &Setup, client: usize, node: usize, position: usize) {
         let pending = self.connection(setup, client, node).in_flight[position].clone();
         let reply = self.carry_out(setup, node, &pending);
+        let is_delete = matches!(pending.command.intent, Intent::CompareAndDelete { .. });
+        let is_yes = matches!(reply, Reply::Ok | Reply::Int(1..));
         self.connection_mut(setup, client, node).in_flight[position].reply = Some(Ok(reply));
+
+        if is_yes && !is_delete && setup.plans[client].awaits_replicas.is_some() {
+            let (now, id) = (self.instant(), pending.command.id);
+            let cause = Cause::new(CauseKind::NotReplicated);
+            self.change(setup, client, |state| {
+                state.machine.handle_deferral(now, id, cause);
+            });
+        }
     }
 
     fn exchange(&mut self, setup: &Setup, client: usize, node: usize, ahead: usize) {

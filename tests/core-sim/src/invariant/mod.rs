@@ -175,6 +175,11 @@ impl Oracle {
         self.deadline.allow_further_timeouts(handle, timeouts);
     }
 
+    /// Records that a reply waits for replicas.
+    pub(crate) fn on_deferred(&mut self, handle: usize, machine: &LeaseMachine) {
+        self.deadline.on_deferred(handle, machine);
+    }
+
     /// Records that a lease has ended without an event, and leaves its keys.
     pub(crate) fn handed_over(&mut self, handle: usize) {
         self.one_final_event.handed_over(handle);

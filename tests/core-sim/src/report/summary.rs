@@ -131,6 +131,8 @@ pub enum Coverage {
     LetOthersGoFirst,
     /// A lease ended because its runtime had stopped.
     StoppedHolding,
+    /// A yes has waited for replicas.
+    ReplyDeferred,
     /// A renewal succeeded after it had been reported as failed.
     RenewedLate,
     /// An attempt that a hint had caused acquired the lease.
@@ -153,7 +155,7 @@ pub enum Coverage {
 
 impl Coverage {
     /// All situations.
-    pub const ALL: [Self; 72] = [
+    pub const ALL: [Self; 73] = [
         Self::Acquired,
         Self::AcquiredBoth,
         Self::AcquiredLater,
@@ -217,6 +219,7 @@ impl Coverage {
         Self::AcquiredOverdue,
         Self::LetOthersGoFirst,
         Self::StoppedHolding,
+        Self::ReplyDeferred,
         Self::RenewedLate,
         Self::AcquiredByHint,
         Self::HintLost,

@@ -1,13 +1,14 @@
-//! The inputs that only `redlock-driver` gives: admission, open attempts, waiting in a line, and a runtime that stops.
+//! The inputs that only `redlock-driver` gives: admission, open attempts, waiting in a line, late replicas, and a runtime
+//! that stops.
 
 use std::time::Duration;
 
-use redlock_core::{Instant, Patience};
+use redlock_core::{Cause, CauseKind, Instant, Patience, Reply};
 
 use crate::choices::Choices;
 use crate::invariant::observation::RequestKind;
 use crate::report::summary::Coverage;
-use crate::system::events::SimEvent;
+use crate::system::events::{ReplyMessage, SimEvent};
 use crate::world::state::{Step, World};
 
 impl World {
@@ -44,6 +45,9 @@ impl World {
         if skips {
             machine.skip_attempts_until(skip_until);
         }
+        if let Patience::Until(end) = patience {
+            machine.limit_wait_for_replicas(end);
+        }
 
         // After a pause, the first attempt has its full timeout even at the end of the wait.
         self.oracle
@@ -79,6 +83,30 @@ impl World {
             .machine
             .admit(machine_time);
         self.drain(handle)
+    }
+
+    /// Sometimes lets a yes wait for replicas, for up to three operation timeouts. Returns the reply
+    /// if it does not wait.
+    pub(super) fn defer_sometimes(&mut self, reply: ReplyMessage) -> Option<ReplyMessage> {
+        let handle = reply.handle;
+        let is_current = self.participants.handles[handle].incarnation == reply.incarnation;
+        let is_yes = matches!(reply.result, Ok(Reply::Ok | Reply::Int(1..)));
+        let may_wait = is_current && is_yes && reply.is_vote && !reply.is_restore;
+        if !may_wait || !self.driver_chance(50) {
+            return Some(reply);
+        }
+
+        let machine_time = self.before_request(handle, |_| "waits for a replica".to_owned());
+        let machine = &mut self.participants.handles[handle].machine;
+        machine.handle_deferral(machine_time, reply.id, Cause::new(CauseKind::NotReplicated));
+        self.oracle.on_deferred(handle, machine);
+        self.summary.count(Coverage::ReplyDeferred);
+
+        let timeout = machine.spec().config().operation_timeout().as_nanos() as u64;
+        let draw = |choices: &mut Choices| choices.between(0, 3 * timeout);
+        let at = self.participants.now + self.driver.as_mut().map_or(0, draw);
+        self.events.add(at, SimEvent::ReplyArrives(Box::new(reply)));
+        None
     }
 
     pub(super) fn stop_holding(&mut self, handle: usize) -> Step {

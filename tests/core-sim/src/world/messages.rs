@@ -259,6 +259,9 @@ impl World {
             return Ok(());
         }
         let handle = reply.handle;
+        let Some(reply) = self.defer_sometimes(reply) else {
+            return self.drain(handle);
+        };
         if self.handle_reply(reply) {
             self.drain(handle)
         } else {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use redlock_core::{
-    Command, CommandId, Event, Fault, Instant, LeaseMachine, MemoryScript, NodeId, Override,
-    Patience, Reply, Ttl,
+    Command, CommandId, Event, Fault, Instant, Intent, LeaseMachine, MemoryScript, NodeId,
+    Override, Patience, Reply, Ttl,
 };
 
 use super::bytes::Bytes;
@@ -23,6 +23,7 @@ pub(crate) enum Kind {
     ReplyToOldest,
     ReplyToOne,
     Execute,
+    ExecuteAndDefer,
     LoseRequest,
     LoseReply,
     RepeatReply,
@@ -71,6 +72,7 @@ impl Kind {
         let byte = bytes.byte();
         Some(match byte % 32 {
             24 | 25 if byte >= 96 => Self::OF_DRIVER[usize::from((byte - 96) / 32 * 2 + byte % 2)],
+            20 if byte >= 192 => Self::ExecuteAndDefer,
             30 if byte >= 224 => Self::Restart,
             30 if byte >= 192 => Self::MissingKey,
             0..=2 => Self::Acquire,
@@ -112,6 +114,9 @@ pub(crate) fn run(world: &mut World, kind: Kind, bytes: &mut Bytes<'_>) {
         Kind::SkipAttempts => {
             let until = world.now.saturating_add(ms(u64::from(bytes.byte())));
             world.clients[client].skip_attempts_until(until);
+            if choice >= 128 {
+                world.clients[client].limit_wait_for_replicas(until);
+            }
         }
         Kind::StopHolding => world.clients[client].stop_holding(world.now),
         Kind::AbandonUnused => world.clients[client].abandon_unused(world.now),
@@ -127,6 +132,7 @@ pub(crate) fn run(world: &mut World, kind: Kind, bytes: &mut Bytes<'_>) {
         Kind::ReplyToOldest => reply_to_oldest(world, client, bytes),
         Kind::ReplyToOne => reply_to_one(world, client, bytes),
         Kind::Execute => execute(world, client, bytes.byte()),
+        Kind::ExecuteAndDefer => execute_and_defer(world, client, bytes.byte()),
         Kind::LoseRequest => lose_request(world, client, bytes),
         Kind::LoseReply => lose_reply(world, client, bytes),
         Kind::RepeatReply => repeat_reply(world, client, bytes),
@@ -276,6 +282,22 @@ fn deliver(world: &mut World, client: usize, position: usize, reply: Result<Repl
 pub(crate) fn execute(world: &mut World, client: usize, number: u8) {
     if let Some(position) = world.clients[client].sent.pick(number) {
         carry_out(world, client, position);
+    }
+}
+
+/// Does the same, and tells the machine that a yes to a plain acquire or extension waits for replicas.
+fn execute_and_defer(world: &mut World, client: usize, number: u8) {
+    let Some(position) = world.clients[client].sent.pick(number) else {
+        return;
+    };
+    carry_out(world, client, position);
+
+    let sent = world.clients[client].sent.get(position);
+    let is_yes = matches!(sent.reply, Some(Reply::Ok | Reply::Int(1..)));
+    let is_delete = matches!(sent.command.intent, Intent::CompareAndDelete { .. });
+    if is_yes && !is_delete && sent.overridden.is_none() {
+        let id = sent.command.id;
+        world.clients[client].defer(world.now, id);
     }
 }
 

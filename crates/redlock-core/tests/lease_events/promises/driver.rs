@@ -12,6 +12,8 @@ pub(crate) struct DriverInputs {
     /// The number of the first attempt of the current acquire that has stayed open.
     first_open_attempt: Option<u32>,
     may_top_up: bool,
+    /// A reply has waited for replicas since the current acquire began.
+    has_deferred: bool,
     admission: Admission,
     began_with_pause: bool,
     skip_until: Instant,
@@ -51,6 +53,14 @@ impl DriverInputs {
         };
     }
 
+    pub(crate) const fn on_deferred(&mut self) {
+        self.has_deferred = true;
+    }
+
+    pub(crate) const fn has_deferred(&self) -> bool {
+        self.has_deferred
+    }
+
     pub(crate) const fn on_skip(&mut self, until: Instant) {
         self.skip_until = until;
     }
@@ -64,9 +74,10 @@ impl DriverInputs {
         self.first_open_attempt
     }
 
-    /// Uses up the one renewal that a lease may have although renewal is off, if it is left.
+    /// Uses up the one renewal that a lease may have although renewal is off, if it is left. Each wait for replicas
+    /// allows another.
     pub(super) const fn take_top_up(&mut self) -> bool {
-        std::mem::replace(&mut self.may_top_up, false)
+        std::mem::replace(&mut self.may_top_up, false) || self.has_deferred
     }
 
     pub(super) fn is_admitting(&self) -> bool {
@@ -114,7 +125,10 @@ impl Promises {
         };
 
         let length = deadline.saturating_since(self.attempt.started);
-        if length > timeout {
+        if self.driver.has_deferred {
+            assert!(length <= timeout.max(config.ttl().as_duration()));
+            self.driver.first_open_attempt.get_or_insert(self.attempts);
+        } else if length > timeout {
             assert!(self.driver.keeps_attempts_open, "stays open unasked");
             assert!(length <= 4 * timeout && length <= config.ttl().as_duration() / 5);
             self.driver.first_open_attempt.get_or_insert(self.attempts);

@@ -41,6 +41,19 @@ impl Deadline {
         self.records[handle].further_timeouts = timeouts;
     }
 
+    /// Lets the open requests wait for replicas for as long as the lease can be valid.
+    pub(crate) fn on_deferred(&mut self, handle: usize, machine: &LeaseMachine) {
+        let record = &mut self.records[handle];
+        let ttl = machine.spec().config().ttl().as_duration();
+        let held_for = machine
+            .valid_until()
+            .map(|end| end.saturating_since(record.last_input));
+
+        for deadline in record.open.iter_mut().flatten() {
+            *deadline = deadline.saturating_add(ttl.max(held_for.unwrap_or_default()));
+        }
+    }
+
     pub(crate) fn before_input(&mut self, handle: usize, machine_time: Instant) {
         let record = &mut self.records[handle];
         if let Some(due) = record.next_timeout {
