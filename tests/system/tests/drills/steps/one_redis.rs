@@ -50,7 +50,7 @@ pub(crate) fn move_a_name() {
     let load = Load::start(client(&access, &name.url(), form::config()));
     load.outage("the name has moved", || move_name(&name, &old, &new));
     load.step_within(LIMIT_WITHOUT_REPLICA, "the old server is stopped", || {
-        old.shut_down()
+        old.shut_down();
     });
     load.finish(|| new.keys());
 }
@@ -80,7 +80,7 @@ pub(super) fn replicate(load: &Load, primary: &Server) {
     let replica = Server::builder().direct().start();
     load.step("the replica follows", || replica.follow(primary));
     load.step_within(LIMIT_WITHOUT_REPLICA, "the replica is stopped", || {
-        replica.shut_down()
+        replica.shut_down();
     });
 }
 

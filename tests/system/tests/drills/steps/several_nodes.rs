@@ -74,7 +74,7 @@ pub(crate) fn move_a_name() {
     ));
     load.outage("the name has moved", || move_name(&name, &old, &new));
     load.step_within(LIMIT_WITHOUT_REPLICA, "the old server is stopped", || {
-        old.shut_down()
+        old.shut_down();
     });
     thread::sleep(HOLD);
     // Without another node, clients need the new server.
