@@ -17,6 +17,7 @@ pub(crate) struct DialQuery {
     mark: Option<Mark>,
     /// Any key that the user may access.
     key: Option<Arc<str>>,
+    has_guard: bool,
     is_shard: bool,
     evictions: EvictionQuery,
     /// `None` if the replicas need no count, or have one.
@@ -91,6 +92,7 @@ impl DialQuery {
         Self {
             mark: has_guard.then(Mark::plain),
             key,
+            has_guard,
             is_shard,
             evictions: EvictionQuery::None,
             count: None,
@@ -206,7 +208,7 @@ impl DialQuery {
 
     fn forget_replies(&mut self) {
         self.server = ServerState::default();
-        self.mark = self.mark.as_ref().map(|_| Mark::plain());
+        self.mark = self.has_guard.then(Mark::plain);
     }
 
     /// Takes the replies to `INFO` and, with a guard, to the read of the plain mark.
