@@ -176,11 +176,10 @@ pub async fn documented_rights_without_scripts_are_sufficient_and_necessary<R: A
             assert!(server.pttl("lock:span") > 600_000 && server.del("lock:span"));
         }
         assert!(server.keys().is_empty());
+        // Without `INFO`, a dial tries to count the replicas with `WAIT`.
         let denied = denied(&server);
-        assert!(
-            denied.iter().all(|name| name.starts_with("eval")),
-            "{protocol}: {denied:?}"
-        );
+        let is_optional = |name: &String| name.starts_with("eval") || name == "wait";
+        assert!(denied.iter().all(is_optional), "{protocol}: {denied:?}");
 
         // Both rights are needed.
         let change = |rule: &str| {
