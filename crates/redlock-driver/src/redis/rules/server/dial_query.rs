@@ -20,8 +20,9 @@ pub(crate) struct DialQuery {
     has_guard: bool,
     is_shard: bool,
     evictions: EvictionQuery,
-    /// `None` if the replicas need no count, or have one.
+    /// `None` if the replicas need no count.
     count: Option<CountScope>,
+    was_closed_at_count: bool,
     on_close: OnClose,
     step: Step,
     server: ServerState,
@@ -96,6 +97,7 @@ impl DialQuery {
             is_shard,
             evictions: EvictionQuery::None,
             count: None,
+            was_closed_at_count: false,
             on_close: if may_be_proxy {
                 OnClose::TestPeer
             } else {
@@ -155,8 +157,14 @@ impl DialQuery {
     ) -> Result<NextQuery, Cause> {
         let (step, replies) = match (mem::replace(&mut self.step, Step::Info), result) {
             (Step::TestPeer(first_cause), Err(_)) => return Err(first_cause),
-            // A proxy may close the connection at `HELLO` or `WAIT`. The next one makes no count.
+            // A proxy may close the connection at `HELLO` or `WAIT`. One close may be chance, so
+            // only the connection after the second makes no count.
             (Step::CountReplicas(..), Err(cause)) if is_closed(&cause) => {
+                if self.was_closed_at_count {
+                    self.count = None;
+                }
+                self.was_closed_at_count = true;
+
                 self.forget_replies();
                 return Ok(NextQuery::Reconnect(cause));
             }
@@ -301,7 +309,7 @@ impl DialQuery {
             took: self.took,
         };
 
-        match ReplicaCount::for_dial(self.count.take(), &greeting) {
+        match ReplicaCount::for_dial(self.count, &greeting) {
             Some(count) => self.count_replicas(greeting.into(), count),
             None => NextQuery::Done(greeting),
         }

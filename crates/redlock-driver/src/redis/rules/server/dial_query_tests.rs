@@ -58,12 +58,12 @@ fn report(greeting: Result<Greeting, Cause>) -> RunReport {
 fn proxy_that_closes_the_connection_at_the_count_of_replicas_can_be_used() {
     let query = guarded().with_count(CountScope::Whole);
     let greeting = || Ok(vec![info(YOUNG), Reply::Ok]);
+    let close = || Err(closed());
 
-    let (sent, greeting) = play(query, [greeting(), Err(closed()), greeting()]);
-    assert_eq!(
-        sent,
-        ["INFO EVALSHA", "HELLO WAIT", "reconnect", "INFO EVALSHA"]
-    );
+    let results = [greeting(), close(), greeting(), close(), greeting()];
+    let (sent, greeting) = play(query, results);
+    let closed_count = "INFO EVALSHA, HELLO WAIT, reconnect, ";
+    assert_eq!(sent.join(", "), closed_count.repeat(2) + "INFO EVALSHA");
     assert!(report(greeting).is_marked);
 }
 
