@@ -157,9 +157,12 @@ impl DialQuery {
     ) -> Result<NextQuery, Cause> {
         let (step, replies) = match (mem::replace(&mut self.step, Step::Info), result) {
             (Step::TestPeer(first_cause), Err(_)) => return Err(first_cause),
-            // A proxy may close the connection at `HELLO` or `WAIT`. One close may be chance, so
-            // only the connection after the second makes no count.
-            (Step::CountReplicas(..), Err(cause)) if is_closed(&cause) => {
+            // A proxy that has `INFO` may close the connection at `HELLO` or `WAIT`, unlike a server
+            // that refuses commands with an error. One close may be chance, so only the
+            // connection after the second makes no count.
+            (Step::CountReplicas(greeting, _), Err(cause))
+                if is_closed(&cause) && greeting.server.info == Support::Works =>
+            {
                 if self.was_closed_at_count {
                     self.count = None;
                 }
