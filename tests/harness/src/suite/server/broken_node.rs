@@ -20,11 +20,16 @@ use crate::suite::support::{
 /// For operations that must end at their deadline.
 const SHORT_TIMEOUT: Duration = ms(200);
 
+/// For the first lease of a manager. A dial may take the longest operation timeout that its node has
+/// seen, so a frozen server counts as down only after this time, which must be below [`HANG_LIMIT`].
+const FIRST_TIMEOUT: Duration = ms(10_000);
+
 /// A manager that is connected to this node only.
 async fn single<R: Adapter>(url: String) -> Manager<R> {
     let manager = Manager::single(url, long_timeouts().build().unwrap()).unwrap();
     manager
         .lock(key("warm"))
+        .configure(|settings| settings.operation_timeout(FIRST_TIMEOUT))
         .acquire()
         .await
         .unwrap()
