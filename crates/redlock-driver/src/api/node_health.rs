@@ -8,7 +8,7 @@ use redlock_core::{Cause, Error, Instant, printable};
 use crate::api::holder::HolderReader;
 use crate::api::manager::Manager;
 use crate::node::Node;
-use crate::request::NodeState;
+use crate::request::{NodeState, Protections};
 use crate::runtime::Runtime;
 
 impl<R: Runtime> Manager<R> {
@@ -54,6 +54,7 @@ impl<R: Runtime> Manager<R> {
             state,
             primary,
             missing_sentinels: node.missing_sentinels(),
+            protections: node.protections(),
         })
     }
 
@@ -159,6 +160,7 @@ pub struct NodeHealth {
     state: NodeState,
     primary: Option<Arc<str>>,
     missing_sentinels: Option<Cause>,
+    protections: Protections,
 }
 
 impl NodeHealth {
@@ -168,6 +170,7 @@ impl NodeHealth {
             state: NodeState::Unused,
             primary: None,
             missing_sentinels: None,
+            protections: Protections::default(),
         }
     }
 
@@ -181,6 +184,13 @@ impl NodeHealth {
     #[must_use]
     pub const fn state(&self) -> &NodeState {
         &self.state
+    }
+
+    /// Returns which protections are in force against a restart, a failover and eviction, and why
+    /// one is not. A node grants leases also without them, so they do not change its state.
+    #[must_use]
+    pub const fn protections(&self) -> &Protections {
+        &self.protections
     }
 
     /// Returns the primary that the sentinels have named last, as `host:port`. `None` before they

@@ -40,6 +40,8 @@ pub(crate) struct SendOptions {
     /// The request must not wait for the test of an idle connection. After a lease was dropped, the
     /// runtime may be about to stop, and then only what is written at once gets to the server.
     pub(crate) urgent: bool,
+    /// The request is an automatic renewal, which its lease repeats if it fails.
+    pub(crate) is_renewal: bool,
     /// The reply may take this long before the connection counts as stalled, even if the deadline
     /// is earlier. The last attempt of a wait may have less time than a round trip.
     pub(crate) reply_timeout: Duration,

@@ -20,6 +20,9 @@ pub(crate) struct NodeSettings {
     pub(crate) follows_replicas: bool,
     /// Whether a server that is evicting keys grants nothing.
     pub(crate) refuses_eviction: bool,
+    /// Whether the node has only the trial leases of `verify`. It asks for the short guard, and
+    /// does not wait for it.
+    pub(crate) is_for_trials: bool,
 }
 
 impl NodeSettings {
@@ -30,7 +33,22 @@ impl NodeSettings {
         replicas: 0,
         follows_replicas: false,
         refuses_eviction: false,
+        is_for_trials: false,
     };
+
+    /// Returns whether the user has turned all protections off.
+    pub(crate) fn is_unprotected(&self) -> bool {
+        let of_leases = Self {
+            is_for_trials: false,
+            ..*self
+        };
+        of_leases == Self::UNPROTECTED
+    }
+
+    /// Returns whether calls wait for the short guard, and leases hear of a restart.
+    pub(crate) const fn applies_short_guard(&self) -> bool {
+        self.restores_leases && !self.is_for_trials
+    }
 
     /// Refuses the settings of a lock or a queue if they differ from those of its manager, whose
     /// nodes would ignore them.
@@ -43,6 +61,7 @@ impl NodeSettings {
             // A lock with `replicas(0)` asks for no number of replicas, as the default does.
             follows_replicas: _,
             refuses_eviction,
+            is_for_trials: _,
         } = Self::from(own);
         let manager = Self::from(manager);
 
@@ -76,6 +95,7 @@ impl From<&Config> for NodeSettings {
             replicas: config.replicas(),
             follows_replicas: config.follows_replicas(),
             refuses_eviction: !config.allow_eviction(),
+            is_for_trials: false,
         }
     }
 }

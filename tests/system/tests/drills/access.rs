@@ -211,5 +211,5 @@ fn reconnect<'a>(load: &Load, servers: impl IntoIterator<Item = &'a Server>) {
 
 /// The rights that the manual lists for leases, waking, replicas, Sentinel, Cluster and queues.
 pub(crate) const SERVER_RIGHTS: &str = "~* resetchannels -@all +set +eval +evalsha +get +del +pexpire +exists +incr +psetex +pttl \
-    +mget +client|tracking +info +wait +client|id +role +cluster|slots +asking \
+    +mget +client|tracking +wait +client|id +role +cluster|slots +asking \
     +time +hexists +hget +hmget +hset +hdel +rpush +lpush +llen +lindex +lrem +zadd +zrem +zrange +zcard +zscore";

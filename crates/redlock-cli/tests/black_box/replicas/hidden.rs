@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use redis::cmd;
 use redlock_tests::harness::{
     HANG_LIMIT, Relay, ReplicaList, SERVICES, SentinelDeployment, Server, Service, may_own_servers,
+    wait_until,
 };
 use redlock_tokio::{Error, Lease, Manager};
 use tokio::time::sleep;
@@ -90,6 +91,31 @@ fn user_that_gets_info_while_its_program_runs_has_its_writes_confirmed() {
         primary.relay().delay_replication(LAG);
         let lease = manager.lock(resource("later")).try_acquire().await.unwrap();
         assert!(has_key(&replica, lease.resource()));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn replica_that_stops_holds_up_no_user_with_role_in_place_of_info() {
+    if !may_own_servers() {
+        return;
+    }
+    let user = format!("{WITHOUT_INFO} +role");
+    let [primary, replica] = primary_and_replica(&Server::builder().relayed().config(&user));
+
+    runtime().block_on(async {
+        let manager = connected_manager(&as_user("limited", &primary.relay().url())).await;
+        primary.relay().delay_replication(LAG);
+        let lease = acquire(&manager, "late").await;
+        assert!(has_key(&replica, lease.resource()));
+
+        replica.kill();
+        wait_until("the primary has no replica", HANG_LIMIT, || {
+            primary.info("connected_slaves").as_deref() == Some("0")
+        });
+
+        let (_lease, took) = timed(acquire(&manager, "alone")).await;
+        assert!(took <= promised(seconds(1)), "{took:?}");
     });
 }
 

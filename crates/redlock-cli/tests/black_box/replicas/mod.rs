@@ -9,4 +9,5 @@ mod hidden;
 mod late;
 mod old_primary;
 mod partition;
+mod protections;
 mod support;

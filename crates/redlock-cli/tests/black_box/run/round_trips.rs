@@ -1,6 +1,8 @@
 //! Tests the number of round trips of `redlock run`, and its commands on servers that support few of them.
 
-use redlock_tests::harness::{Capabilities, FakeRedis, Refusal, Relay, shared_primaries, unique};
+use redlock_tests::harness::{
+    Capabilities, FakeRedis, Monitor, Refusal, Relay, own_servers, shared_primaries, unique,
+};
 
 use crate::support::{ms, run};
 
@@ -38,6 +40,29 @@ fn a_run_takes_four_round_trips() {
             );
         }
     }
+}
+
+/// Services may bill each command. The reads of the key show that the connection works.
+#[test]
+#[ignore = "slow"]
+fn holder_tests_its_connection_before_no_renewal() {
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
+    let monitor = Monitor::start(&servers[0]);
+
+    let options = ["--ttl", "60s", "--renew", "1600ms"];
+    let mut job = run(&[servers[0].url()], "job", &options);
+    assert!(job.args(["sleep", "12"]).status().unwrap().success());
+
+    let commands = monitor.finish();
+    let count = |name: &str| commands.iter().filter(|it| it[0].starts_with(name)).count();
+    let renewals = count("PEXPIRE") + commands.iter().flatten().filter(|it| *it == "IFEQ").count();
+    assert!(renewals >= 6, "{commands:?}");
+
+    // Four are for the mark, the acquire, the release and its test. A busy machine may delay reads.
+    let other_scripts = count("EVAL") - count("PEXPIRE");
+    assert!(other_scripts <= 4 + 2, "{commands:?}");
 }
 
 /// Each run is a new process, so it does not know which commands the server has rejected before.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use redlock_core::{Cause, Party};
 
 use crate::redis::codec::{InfoFields, ListSource, RUN_ID, Replication, ServerState, UPTIME};
+use crate::request::Protections;
 
 /// What is known of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +24,8 @@ pub struct NodeFacts {
     /// The shortest time after which the node deletes a key: see
     /// [`Transport::min_ttl`](crate::Transport::min_ttl).
     pub min_ttl: Duration,
+    /// The protections after the trial lease, as in [`NodeHealth`](crate::NodeHealth).
+    pub protections: Protections,
     /// The primaries of a cluster that have replied. `server` has the worst of their facts.
     pub(super) shards: Vec<(Arc<str>, ServerFacts)>,
     /// The `down-after-milliseconds` of its sentinels, if it has any.
@@ -75,6 +78,7 @@ impl NodeFacts {
             server,
             check,
             min_ttl,
+            protections: Protections::default(),
             shards,
             down_after: None,
             can_await_replicas: true,
@@ -103,6 +107,7 @@ impl NodeFacts {
             server,
             check: Ok(()),
             min_ttl: Duration::ZERO,
+            protections: Protections::default(),
             shards: Vec::new(),
             can_await_replicas: true,
             has_plain_url: false,

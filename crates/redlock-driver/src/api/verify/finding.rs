@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use redlock_core::{Cause, Operation};
 
+use crate::request::{Hazard, OffReason};
+
 /// A problem or risk. `Display` shows what it is, which nodes have it, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -232,6 +234,14 @@ pub enum FindingKind {
     /// the client with the old primary of a failover, there can be two holders.
     #[non_exhaustive]
     FailoverByAddress,
+    /// A protection is off although no setting asks for that, or could not be confirmed.
+    #[non_exhaustive]
+    Unprotected {
+        /// The failure that can give two holders.
+        hazard: Hazard,
+        /// Why the protection is off. `None` if its state is unknown.
+        reason: Option<OffReason>,
+    },
 }
 
 impl FindingKind {
@@ -274,6 +284,7 @@ impl FindingKind {
             Self::DropsTransactions => "drops-transactions",
             Self::UnusedSentinels => "unused-sentinels",
             Self::FailoverByAddress => "failover-by-address",
+            Self::Unprotected { .. } => "unprotected",
         }
     }
 }

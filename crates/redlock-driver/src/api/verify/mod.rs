@@ -84,6 +84,7 @@ impl<R: Runtime> Manager<R> {
     /// - slots of a cluster that are being moved
     /// - sentinels that cannot be asked, replicas that are not in sync, and failovers that take
     ///   longer than a lease lasts
+    /// - [protections](crate::Protections) that are off, or that the trial lease has not confirmed
     /// - a plain URL of a server that has replicas, or that sentinels monitor
     /// - clocks that differ
     /// - servers that were started less than a ttl ago
@@ -158,6 +159,7 @@ impl<R: Runtime> Manager<R> {
             // dropped.
             for (facts, node) in facts.iter_mut().zip(nodes.iter()) {
                 facts.down_after = node.down_after();
+                facts.protections = node.protections();
             }
 
             // The caller may have dropped its future.

@@ -11,6 +11,7 @@ use redlock_core::{Cause, CauseKind, Operation, Problem, printable, with_address
 use super::finding::{Finding, FindingKind};
 use super::trial::KEY;
 use crate::redis::codec::is_refusal;
+use crate::request::OffReason;
 
 impl FindingKind {
     /// Returns what to do about it.
@@ -94,6 +95,7 @@ impl FindingKind {
             Self::FailoverByAddress => {
                 "if that matters, use fencing tokens or a Sentinel URL: see docs/choosing.md#behind-one-address".to_owned()
             }
+            Self::Unprotected { reason, .. } => remedy_for_protection(reason.as_ref()).to_owned(),
             Self::MayLoseFencing => {
                 "tokens still increase if the clients' clocks agree, unless fencing_by_clock or --fence-by-clock is \
                  turned off: see docs/fencing.md#what-must-the-nodes-do"
@@ -121,6 +123,29 @@ impl FindingKind {
                                       crash of its holder"
                 .to_owned(),
         }
+    }
+}
+
+/// Returns what to do about a protection that is off for this reason, or unknown.
+const fn remedy_for_protection(reason: Option<&OffReason>) -> &'static str {
+    match reason {
+        None => "check again",
+        Some(OffReason::Setting) => "leave that setting out",
+        Some(OffReason::OwnConnections) => "give the client a URL",
+        Some(OffReason::NoScripts) => {
+            "give the user the permissions +eval +evalsha. Behind a proxy, use fencing tokens"
+        }
+        Some(OffReason::NoInfo) => {
+            "give the user the permission +info, or keep locks on a Redis that evicts no keys"
+        }
+        Some(OffReason::NoWait) => {
+            "give the user the permission +wait. If the service lacks WAIT, use fencing tokens"
+        }
+        Some(OffReason::NoReplica) => {
+            "begin no failover until a replica is online. If the server is meant to run alone, this \
+             warning ends after its repl-backlog-ttl"
+        }
+        Some(OffReason::ReplicasLeftOut(_)) => "begin no failover until that replica has caught up",
     }
 }
 
@@ -243,6 +268,12 @@ impl fmt::Display for FindingKind {
                 "has replicas behind a plain URL. A failover can give two holders if a network partition leaves a client \
                  with the old primary, or the address leads only there for more than 2 s or when a program starts",
             ),
+            Self::Unprotected { hazard, reason: Some(reason) } => {
+                write!(f, "has no protection against {hazard}, because {reason}")
+            }
+            Self::Unprotected { hazard, reason: None } => {
+                write!(f, "has not shown whether it is protected against {hazard}")
+            }
             Self::MayLoseFencing => f.write_str("may lose fencing counters"),
             Self::RestartGuardUnsupported { field } => {
                 write!(f, "never gets a vote: restart_guard needs the field {field}, which its INFO does not have")

@@ -36,8 +36,8 @@ pub(super) use self::user_transport::UserTransport;
 use crate::redis::socket::AnyConnection;
 use crate::redis::{ClusterHealth, Endpoint, Split, SplitSearch};
 use crate::request::{
-    HealthTracker, KeyWatch, LeftoverReleases, NodeSettings, NodeState, OpenReleases, ReplySink,
-    Request, RequestId, SendOptions,
+    HealthTracker, KeyWatch, LeftoverReleases, NodeSettings, NodeState, OpenReleases, Protections,
+    ReplySink, Request, RequestId, SendOptions,
 };
 use crate::runtime::AnyRuntime;
 
@@ -65,6 +65,10 @@ pub(super) trait Backend: Send + Sync {
     }
 
     fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>);
+
+    fn protections(&self) -> Protections {
+        Protections::default()
+    }
 
     fn had_failover(&self, _: Duration) -> bool {
         false
@@ -135,17 +139,18 @@ pub(super) struct BackendOptions {
 }
 
 impl BackendOptions {
-    /// Returns the same options for a node that restores no leases.
-    pub(super) fn without_short_guard(&self) -> Self {
+    /// Returns the same options for the trial leases of `verify`.
+    pub(super) fn for_trials(&self) -> Self {
         let mut options = self.clone();
-        options.settings.restores_leases = false;
+        options.settings.is_for_trials = true;
         options
     }
 
     /// Returns the same options for connections of the user. These may reconnect by themselves, or
     /// lead to several servers, so what one reply says about a server does not hold for the next.
     pub(super) fn without_server_checks(&self) -> Self {
-        let mut options = self.without_short_guard();
+        let mut options = self.clone();
+        options.settings.restores_leases = false;
         options.settings.follows_replicas = false;
         options.settings.refuses_eviction = false;
         options

@@ -19,7 +19,7 @@ use crate::redis::{
     reply_to,
 };
 use crate::request::{
-    KeyWatch, NodeState, OpenReleases, ReplySink, Request, RequestId, SendOptions,
+    KeyWatch, NodeState, OpenReleases, Protections, ReplySink, Request, RequestId, SendOptions,
 };
 use crate::runtime::{Runtime, RuntimeId, is_same, lock};
 
@@ -283,6 +283,13 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
         match &self.first {
             Managed::Primary(primary) => (primary.health().state(now), primary.health().primary()),
             Managed::Cluster(cluster) => (cluster.state(now), None),
+        }
+    }
+
+    fn protections(&self) -> Protections {
+        match &self.first {
+            Managed::Primary(primary) => primary.health().protections(),
+            Managed::Cluster(cluster) => cluster.protections(),
         }
     }
 

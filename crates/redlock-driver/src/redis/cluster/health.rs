@@ -8,7 +8,7 @@ use redlock_core::{Instant, Party};
 
 use super::members::Members;
 use super::shards::ShardAddress;
-use crate::request::{HealthTracker, NodeState};
+use crate::request::{HealthTracker, NodeState, Protections};
 use crate::runtime::lock;
 
 /// The tracker of each primary that has had a request. No other lock is taken under its lock.
@@ -57,6 +57,15 @@ impl ClusterHealth {
             Some((_, state)) => state,
             None => NodeState::Unused,
         }
+    }
+
+    /// Returns the worst protections of the primaries that have replied.
+    pub(super) fn protections(&self, members: &Members) -> Protections {
+        let shards = self.current(members).into_iter();
+        let known = shards
+            .map(|(_, tracker)| tracker.protections())
+            .filter(|it| *it != Protections::default());
+        known.reduce(|a, b| a.or_worse(&b)).unwrap_or_default()
     }
 
     /// Returns the primaries that have slots and are down.

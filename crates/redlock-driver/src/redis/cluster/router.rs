@@ -19,7 +19,8 @@ use crate::redis::slot_rules::{Redirect, hash_slot};
 use crate::redis::socket::Connect;
 use crate::redis::tasks::{ManagedConnection, ManagedOptions, Router};
 use crate::request::{
-    KeyWatch, NodeState, OpenReleases, ReplySink, Request, RequestId, Role, SendOptions,
+    KeyWatch, NodeState, OpenReleases, Protections, ReplySink, Request, RequestId, Role,
+    SendOptions,
 };
 use crate::runtime::lock;
 
@@ -108,6 +109,10 @@ impl<R: Connect> ClusterConnection<R> {
 
     pub(crate) fn state(&self, now: Instant) -> NodeState {
         self.health.state(now, &self.members)
+    }
+
+    pub(crate) fn protections(&self) -> Protections {
+        self.health.protections(&self.members)
     }
 
     /// Cancels a request at all shards, because it may have moved. Few requests are cancelled.

@@ -22,9 +22,10 @@ pub(crate) struct Greeting {
 /// What a server replies when it is asked about its run.
 #[derive(Debug)]
 pub(crate) enum RunReply {
-    Known(RunReport, Mark),
+    /// There is no mark if the client may not run scripts. The uptime then takes its place.
+    Known(RunReport, Option<Mark>),
     /// It serves no commands yet, for example because it is loading its data.
     Unavailable(Cause),
-    /// It has no script cache for this client. It may be a proxy that needs a key in each script.
+    /// It has no script cache for this client, and tells no uptime. It may be a proxy that needs a key in each script.
     Unsupported,
 }

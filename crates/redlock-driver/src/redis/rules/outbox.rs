@@ -8,7 +8,7 @@ use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Instant, Problem};
 
 use super::pipeline::{ContactQuery, Delivery, EndedTry, Entry};
 use crate::redis::codec::Mark;
-use crate::request::HealthEvent;
+use crate::request::{HealthEvent, ProtectionEvent};
 
 /// The outputs and replies that are not taken yet, and the next timeout.
 ///
@@ -100,9 +100,10 @@ pub(crate) struct RestoreCount {
     pub(crate) not_restored: u64,
 }
 
-/// What the log says about the protection against failovers and eviction.
+/// What the log says about the protections.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Notice {
+    Protection(ProtectionEvent),
     /// The server refuses `INFO`.
     NoInfo(Cause),
     /// The server has a replica, and refuses `WAIT`.

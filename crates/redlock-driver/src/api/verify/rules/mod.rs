@@ -1,6 +1,7 @@
 //! Derives findings from the facts of the servers. Does no I/O.
 
 mod failovers;
+mod protections;
 mod trials;
 
 use std::collections::BTreeMap;
@@ -43,6 +44,10 @@ pub(super) fn check(
             let kind = FindingKind::MayLoseFencing;
             findings.push(Finding::at(name, Severity::Warning, kind));
         }
+    }
+
+    for (node, tried) in nodes.iter().zip(tried) {
+        protections::check(node, tried, &mut findings);
     }
 
     // The nodes of Redlock must be independent of each other.

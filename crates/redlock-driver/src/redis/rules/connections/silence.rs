@@ -201,15 +201,15 @@ impl SilenceTimer {
 
     /// Notes a probe of the restart guard, before which the connection was idle from this time on.
     ///
-    /// A probe does not put that off. Otherwise a release would be written without a test, and fail
-    /// if the connection was dropped since the last probe.
+    /// A probe puts that off only for renewals. A caller's release or extension would fail if the
+    /// connection has been dropped since the last probe, so these still get a test.
     pub(crate) const fn on_restart_probe(&mut self, idle_from: Instant) {
         self.idle_despite_probes_at = Some(idle_from);
     }
 
-    /// Notes that a request has been given to the current connection, or waits for its test.
+    /// Lets the last probe count as a use of the current connection.
     #[inline]
-    pub(crate) const fn on_prepared(&mut self) {
+    pub(crate) const fn count_probes_as_use(&mut self) {
         self.idle_despite_probes_at = None;
     }
 

@@ -40,7 +40,7 @@ impl<S> NodeMachine<S> {
 
     /// Returns those of the queries of a dial that can be repeated on a connection in use.
     pub(crate) fn repeated_dial_query(&self, now: Instant) -> Option<DialQuery> {
-        let has_guard = self.restarts.is_on();
+        let has_guard = self.asks_for_guard;
         let is_first = matches!(
             self.server.state().info,
             Support::NotAsked | Support::Closes
@@ -103,6 +103,7 @@ impl<S> NodeMachine<S> {
         let is_in_use = self.is_in_use(generation);
         if is_in_use {
             self.update_long_guard(now, asked_at, &server);
+            self.protections.on_run(&run, &server);
         }
 
         let lists_replicas = server.replication.as_ref().is_some_and(|it| it.is_primary);
@@ -194,10 +195,16 @@ impl<S> NodeMachine<S> {
 
         let may_change_queries =
             reply.server.info != Support::NotAsked || reply.server.wait.refusal().is_some();
+        let shows_replicas = self.protections.on_reply(&reply.server);
         self.server.on_reply(now, reply.server);
+
         if may_change_queries {
             self.log_server_state();
             self.pass_on_server_state();
+            self.review_server_protections();
+        }
+        if shows_replicas {
+            self.review_failover_protection();
         }
         findings
     }

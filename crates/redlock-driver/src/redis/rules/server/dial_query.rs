@@ -6,7 +6,9 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{Cause, ConnectStep, ErrorClass, Instant, Problem, Reply, RunReport};
+use redlock_core::{
+    Cause, ConnectStep, ErrorClass, Instant, Problem, Reply, RestartGuard, RunReport,
+};
 
 use super::replica_count::{CountScope, ReplicaCount};
 use crate::redis::codec::{Greeting, Mark, PackedPipeline, RunReply, ServerState, Support};
@@ -233,7 +235,10 @@ impl DialQuery {
         if let Reply::Error(error) = last
             && !Mark::is_missing_in(last)
         {
-            let run = judge_error(error.to_cause())?;
+            let run = match judge_error(error.to_cause())? {
+                RunReply::Unsupported => self.run_by_uptime(),
+                run => run,
+            };
             return Ok(self.finish(run));
         }
 
@@ -246,6 +251,20 @@ impl DialQuery {
             return Ok(self.ask(Step::ReadMarkOfRun));
         }
         Ok(self.on_mark(Mark::is_in(last)))
+    }
+
+    /// Returns the run of a server that refuses the mark. Its guard ends by its uptime.
+    fn run_by_uptime(&self) -> RunReply {
+        let Some(info) = self.server.run_info().ok().filter(|_| self.has_guard) else {
+            return RunReply::Unsupported;
+        };
+
+        let report = RunReport {
+            asked_at: self.asked_at,
+            is_marked: info.min_age >= RestartGuard::DURATION,
+            info: Some(info),
+        };
+        RunReply::Known(report, None)
     }
 
     fn on_mark(&mut self, is_marked: bool) -> NextQuery {
@@ -278,7 +297,7 @@ impl DialQuery {
             info: self.server.run_info().ok(),
             is_marked,
         };
-        self.ask_about_evictions(RunReply::Known(report, mark))
+        self.ask_about_evictions(RunReply::Known(report, Some(mark)))
     }
 
     fn ask_about_evictions(&mut self, run: RunReply) -> NextQuery {

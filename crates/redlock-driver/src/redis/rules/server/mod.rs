@@ -9,10 +9,12 @@
 //! | [`long_guard`] | whether the server has run for long enough to vote |
 //! | [`succession`] | whether another primary may have taken the place of the server |
 //! | [`eviction`] | whether the server is evicting keys, and grants nothing |
+//! | [`protection`] | which protections are in force |
 
 pub(super) mod dial_query;
 pub(super) mod eviction;
 pub(super) mod long_guard;
+pub(super) mod protection;
 pub(super) mod replica_count;
 pub(super) mod restart;
 pub(super) mod succession;

@@ -32,7 +32,8 @@ enum RunState {
     Off,
     /// There was no connection yet.
     Unknown,
-    Known(Mark),
+    /// Without a mark, the guard ends by the uptime of the server, and no key is restored.
+    Known(Option<Mark>),
     /// The server cannot be asked about its run yet.
     Unavailable(Cause),
     /// The server has no guard.
@@ -101,9 +102,15 @@ impl RestartState {
         let mut change = RunChange::None;
         match reply {
             RunReply::Known(report, mark) => {
-                self.run = RunState::Known(mark);
                 let follows_outage = mem::take(&mut self.follows_outage);
                 change = self.guard.observe(now, &report, follows_outage);
+
+                // The uptime has whole seconds, so the client's own wait may end sooner.
+                let has_waited = self.guard.mark_at().is_some_and(|at| asked_at >= at);
+                if mark.is_none() && has_waited {
+                    self.guard.on_marked();
+                }
+                self.run = RunState::Known(mark);
             }
             RunReply::Unavailable(cause) => {
                 if matches!(cause.code(), Some("LOADING" | "CLUSTERDOWN")) {
@@ -148,7 +155,8 @@ impl RestartState {
         match &self.run {
             RunState::Off | RunState::Unknown | RunState::Unsupported => None,
             RunState::Unavailable(_) => Some(GuardQuery::Run(next_poll)),
-            RunState::Known(mark) => match self.guard.mark_at()? {
+            RunState::Known(None) => Some(GuardQuery::Run(self.guard.mark_at()?.min(next_poll))),
+            RunState::Known(Some(mark)) => match self.guard.mark_at()? {
                 at if at <= next_poll => Some(GuardQuery::LeaveMark(at, mark.clone())),
                 _ => Some(GuardQuery::ReadMark(next_poll, mark.clone())),
             },
@@ -162,7 +170,7 @@ impl RestartState {
 
     pub(crate) const fn mark(&self) -> Option<&Mark> {
         match &self.run {
-            RunState::Known(mark) => Some(mark),
+            RunState::Known(mark) => mark.as_ref(),
             _ => None,
         }
     }
@@ -201,7 +209,7 @@ impl RestartState {
 
     /// Returns whether a key that is restored now can get its proof.
     pub(crate) fn may_restore(&self, now: Instant) -> bool {
-        self.is_guarded() && self.guard.may_restore(now)
+        self.mark().is_some() && self.is_guarded() && self.guard.may_restore(now)
     }
 
     /// Returns the tokens of earlier holders whose keys a restore has found, and replaces in a second

@@ -57,7 +57,7 @@ async fn run(runner: &ScriptRunner<FakeServer>, request: &Request, urgent: bool)
     let sent = tokio::spawn(async move {
         reply_to(
             request,
-            |request, sink, options| sender.send(now, request, sink, options.lease),
+            |request, sink, options| sender.send(now, request, sink, options),
             |id| sender.cancel(id),
         )
         .await

@@ -30,8 +30,19 @@ pub(crate) struct ReplicaWatch {
     /// The time of the quickest query.
     round_trip: Option<Duration>,
     history: ReplicaHistory,
-    /// Replicas are online, and writes go on without them.
-    leaves_out_replicas: bool,
+    /// The addresses of the online replicas without which writes go on.
+    left_out: Vec<Arc<str>>,
+    role: RoleCount,
+}
+
+/// Whether `ROLE` counts the replicas while writes wait. `WAIT` alone cannot tell a replica that has
+/// stopped from a frozen one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RoleCount {
+    Needless,
+    /// The user may not send `INFO`.
+    Wanted,
+    Refused,
 }
 
 enum State {
@@ -83,7 +94,8 @@ impl ReplicaWatch {
             settled_batch: 0,
             round_trip: None,
             history: ReplicaHistory::default(),
-            leaves_out_replicas: false,
+            left_out: Vec::new(),
+            role: RoleCount::Needless,
         }
     }
 
@@ -112,7 +124,12 @@ impl ReplicaWatch {
 
     /// Returns whether writes go on without replicas whose return only a list would show.
     pub(crate) const fn awaits_return_in_list(&self) -> bool {
-        self.leaves_out_replicas && self.history.has_offsets()
+        !self.left_out.is_empty() && self.history.has_offsets()
+    }
+
+    #[inline]
+    pub(crate) fn left_out(&self) -> &[Arc<str>] {
+        &self.left_out
     }
 
     /// Adds what a batch with writes needs to its query. `time_left` is the least of its requests.
@@ -138,7 +155,7 @@ impl ReplicaWatch {
 
     /// Adds a `WAIT` for a replica that is ruled out, if no list would show that it has caught up.
     pub(crate) fn ask_for_return(&self, time_left: Duration, query: &mut Query) {
-        if !self.leaves_out_replicas || self.history.has_offsets() {
+        if self.left_out.is_empty() || self.history.has_offsets() {
             return;
         }
 
@@ -167,6 +184,8 @@ impl ReplicaWatch {
         let mut query = Query::NONE;
         if self.has_list {
             query.ask(self.list);
+        } else if self.role == RoleCount::Wanted {
+            query.ask(Topics::COUNT);
         }
 
         let timeout = if !self.history.has_offsets() {
@@ -224,6 +243,7 @@ impl ReplicaWatch {
         // The reply may have been unread for long, while this process was stopped.
         let asked_at = now.saturating_sub(took);
         let is_list_refused = reply.server.info.refusal().is_some() && self.list != Topics::ROLE;
+        self.review_role(reply);
 
         let list = match &reply.server.replication {
             // Its writes are lost when it synchronizes with the new primary.
@@ -266,6 +286,19 @@ impl ReplicaWatch {
 
         if let State::Confirming(successors) = &mut self.state {
             successors.are_late = after > wait_timeout::MAX_FOR_SUCCESSOR;
+        }
+    }
+
+    /// Notes whether `ROLE` must count the replicas, and may. Only Redis itself replies `NOPERM`, and
+    /// a proxy might close the connection at `ROLE`.
+    fn review_role(&mut self, reply: &QueryReply) {
+        let info_refusal = reply.server.info.refusal();
+        let lacks_permission = info_refusal.is_some_and(|it| it.code() == Some("NOPERM"));
+
+        if reply.asked.asks(Topics::COUNT) && reply.server.replication.is_none() {
+            self.role = RoleCount::Refused;
+        } else if lacks_permission && self.role == RoleCount::Needless {
+            self.role = RoleCount::Wanted;
         }
     }
 
@@ -398,15 +431,14 @@ impl ReplicaWatch {
         is_confirmed: bool,
         supervisor: Supervisor<'_>,
     ) -> Option<ReplicaEvent> {
-        let left_out = self.history.left_out(supervisor);
-        let had_left_out = self.leaves_out_replicas;
-        self.leaves_out_replicas = !left_out.is_empty();
+        let had_left_out = !self.left_out.is_empty();
+        self.left_out = self.history.left_out(supervisor);
 
-        if self.leaves_out_replicas {
+        if !self.left_out.is_empty() {
             // Sentinels leave out a replica with the priority 0, and one that has just joined. Neither
             // is a failure, and cron would mail each warning.
             let is_news = !had_left_out && !self.history.do_all_work();
-            return is_news.then_some(ReplicaEvent::RuledOut(left_out));
+            return is_news.then(|| ReplicaEvent::RuledOut(self.left_out.clone()));
         }
         let is_back = self.is_confirming() && (had_left_out || is_confirmed);
         is_back.then_some(ReplicaEvent::Back)

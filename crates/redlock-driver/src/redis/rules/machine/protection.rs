@@ -1,0 +1,45 @@
+//! The steps that tell users which protections are in force.
+
+use super::NodeMachine;
+use crate::redis::rules::outbox::{Notice, Output};
+use crate::redis::rules::server::protection::Confirmation;
+use crate::request::{Hazard, Protection};
+
+impl<S> NodeMachine<S> {
+    /// Reports the protections that follow from `INFO` and the restart guard.
+    pub(super) fn review_server_protections(&mut self) {
+        let restart = self.protections.against_restart();
+        self.report_protection(Hazard::Restart, restart);
+
+        let eviction = self.protections.against_eviction(self.server.state());
+        self.report_protection(Hazard::Eviction, eviction);
+    }
+
+    /// Reports the protection that follows from the replicas of the current connection.
+    #[inline]
+    pub(super) fn review_failover_protection(&mut self) {
+        let Some(connection) = self.connections.current() else {
+            return;
+        };
+        let confirmation = match connection.left_out_replicas() {
+            [] if connection.is_confirming() => Confirmation::Enough,
+            [] => Confirmation::None,
+            addresses => Confirmation::Without(addresses.to_vec()),
+        };
+
+        let server = self.server.state();
+        let failover = self.protections.against_failover(server, confirmation);
+        self.report_protection(Hazard::Failover, failover);
+    }
+
+    /// Passes a state on if it has changed. The queues of a manager share its tracker, and one that
+    /// has not noticed a change yet must not undo the report of another.
+    #[inline]
+    fn report_protection(&mut self, hazard: Hazard, state: Protection) {
+        if let Some(state) = self.protections.take_change(hazard, state)
+            && let Some(event) = self.health.tracker().set_protection(hazard, state)
+        {
+            self.out.push(Output::Notice(Notice::Protection(event)));
+        }
+    }
+}

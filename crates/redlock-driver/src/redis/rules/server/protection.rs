@@ -1,0 +1,155 @@
+//! Decides which protections are in force at the server of the current connection.
+
+use std::sync::Arc;
+
+use crate::redis::codec::{ListSource, RunReply, ServerState, Support};
+use crate::request::{Hazard, NodeSettings, OffReason, Protection, Protections};
+
+/// What one node has concluded from the replies of its server.
+pub(crate) struct ProtectionReview {
+    settings: NodeSettings,
+    /// Whether holders read their keys, and so hear of a restart or an eviction in time.
+    short_guard: Protection,
+    replication: Replicated,
+    /// The states of the last review.
+    last: Protections,
+}
+
+/// Whether a failover can happen.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Replicated {
+    Unknown,
+    No,
+    /// The server has a replica, or has had one.
+    Yes,
+}
+
+/// For which replicas the writes of a connection wait.
+pub(crate) enum Confirmation {
+    None,
+    /// For all that a failover could promote first.
+    Enough,
+    /// Not for those at these addresses.
+    Without(Vec<Arc<str>>),
+}
+
+/// Inputs.
+impl ProtectionReview {
+    pub(crate) fn new(settings: NodeSettings) -> Self {
+        Self {
+            settings,
+            short_guard: Protection::Unknown,
+            replication: Replicated::Unknown,
+            last: Protections::default(),
+        }
+    }
+
+    /// Takes what the server of a new connection says about its run.
+    pub(crate) fn on_run(&mut self, run: &RunReply, server: &ServerState) {
+        let extends_without_scripts = server.run.as_ref().is_some_and(|it| it.has_set_if_equal);
+
+        self.short_guard = match run {
+            RunReply::Unavailable(_) => return,
+            RunReply::Known(_, Some(_)) => Protection::InForce,
+            // Only the reply to a renewal ends a lease.
+            RunReply::Known(_, None) if extends_without_scripts => Protection::InForce,
+            RunReply::Known(_, None) | RunReply::Unsupported => {
+                Protection::Off(OffReason::NoScripts)
+            }
+        };
+    }
+
+    /// Takes the reply to a query. Returns whether it says anything about replicas.
+    #[inline]
+    pub(crate) fn on_reply(&mut self, reply: &ServerState) -> bool {
+        let list = reply.replication.as_ref();
+        let Some(list) = list.filter(|it| it.is_primary && it.source != ListSource::Hidden) else {
+            return reply.wait != Support::NotAsked || reply.info == Support::Closes;
+        };
+
+        let has_online = list.online.iter().any(|it| !it.is_backup());
+        let has_replica = has_online || list.count_syncing() > 0 || list.in_cluster > 0;
+        let has_had_replica = match &reply.lineage {
+            Some(lineage) => lineage.has_backlog(),
+            None => self.replication == Replicated::Yes,
+        };
+
+        self.replication = if has_replica || has_had_replica {
+            Replicated::Yes
+        } else {
+            Replicated::No
+        };
+        true
+    }
+
+    /// Returns this state if it differs from the last one of its hazard.
+    #[inline]
+    pub(crate) fn take_change(&mut self, hazard: Hazard, state: Protection) -> Option<Protection> {
+        let last = self.last.against_mut(hazard);
+        if *last == state {
+            return None;
+        }
+
+        last.clone_from(&state);
+        Some(state)
+    }
+}
+
+/// Decisions.
+impl ProtectionReview {
+    /// Returns the protection against a restart. A server without a known age gets no vote from a
+    /// long guard.
+    pub(crate) fn against_restart(&self) -> Protection {
+        if self.settings.restart_guard.is_some() {
+            Protection::InForce
+        } else {
+            self.short_guard()
+        }
+    }
+
+    #[inline]
+    pub(crate) fn against_failover(
+        &self,
+        server: &ServerState,
+        confirmation: Confirmation,
+    ) -> Protection {
+        let lacks_wait = server.wait.refusal().is_some() || server.info == Support::Closes;
+
+        match confirmation {
+            _ if self.settings.replicas > 0 => Protection::InForce,
+            _ if self.replication == Replicated::No => Protection::NotNeeded,
+            _ if !self.settings.follows_replicas => Protection::Off(OffReason::Setting),
+            _ if lacks_wait => Protection::Off(OffReason::NoWait),
+            Confirmation::Without(addresses) => {
+                Protection::Off(OffReason::ReplicasLeftOut(addresses))
+            }
+            // The server may yet refuse the first `WAIT`.
+            Confirmation::Enough if server.wait == Support::NotAsked => Protection::Unknown,
+            Confirmation::Enough => Protection::InForce,
+            Confirmation::None if self.replication == Replicated::Unknown => Protection::Unknown,
+            Confirmation::None => Protection::Off(OffReason::NoReplica),
+        }
+    }
+
+    pub(crate) fn against_eviction(&self, server: &ServerState) -> Protection {
+        let never_evicts = server.memory.as_ref().is_some_and(|it| it.never_evicts());
+
+        match server.info {
+            _ if never_evicts => Protection::NotNeeded,
+            _ if !self.settings.refuses_eviction => Protection::Off(OffReason::Setting),
+            _ if server.evictable_memory().is_some() => self.short_guard(),
+            Support::NotAsked | Support::Failed => Protection::Unknown,
+            Support::Works | Support::Refused(_) | Support::Closes => {
+                Protection::Off(OffReason::NoInfo)
+            }
+        }
+    }
+
+    fn short_guard(&self) -> Protection {
+        if self.settings.restores_leases {
+            self.short_guard.clone()
+        } else {
+            Protection::Off(OffReason::Setting)
+        }
+    }
+}
