@@ -7,7 +7,7 @@ use redlock_tests::harness::{
     HANG_LIMIT, Relay, SentinelDeployment, Server, may_own_servers, wait_until,
 };
 use redlock_tokio::claims::{Added, Claims};
-use redlock_tokio::{Lease, Manager, Renewal};
+use redlock_tokio::{Config, Lease, Manager, Renewal};
 use tokio::time::sleep;
 
 use super::support::{
@@ -55,6 +55,41 @@ fn death_of_the_only_replica_pauses_calls_once_on_each_server() {
         // hold up a single one.
         let is_slow = |took: &&Duration| **took > PAUSE - ms(600);
         assert!(calls[16..].iter().filter(is_slow).count() <= 1);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn primary_is_not_down_while_a_queue_pauses_after_the_death_of_its_replica() {
+    if !may_own_servers() {
+        return;
+    }
+    let [primary, replica] = primary_and_replica(&Server::builder().direct());
+
+    runtime().block_on(async {
+        // The pause outlasts this timeout.
+        let config = Config::builder().operation_timeout(ms(1_200));
+        let manager = Manager::single(primary.url(), config.build().unwrap()).unwrap();
+        let queue = Claims::new(&manager, resource("queue")).unwrap();
+        queue.add("first", "").await.unwrap();
+        replica.kill();
+
+        let add = queue.add("second", "");
+        let claim = async {
+            sleep(ms(500)).await;
+            queue.claim_within(HANG_LIMIT).await
+        };
+        let watch = async {
+            for _ in 0..30 {
+                sleep(ms(100)).await;
+                let health = manager.health();
+                assert!(health.is_usable(), "{health}");
+            }
+        };
+
+        let (added, claimed, ()) = tokio::join!(add, claim, watch);
+        assert_eq!(added.unwrap(), Added::New);
+        assert_eq!(claimed.unwrap().unwrap().id(), "first");
     });
 }
 
