@@ -107,7 +107,7 @@ impl NodeFacts {
             server,
             check: Ok(()),
             min_ttl: Duration::ZERO,
-            protections: Protections::default(),
+            protections: Protections::from_fn(|_| crate::request::Protection::InForce),
             shards: Vec::new(),
             can_await_replicas: true,
             has_plain_url: false,

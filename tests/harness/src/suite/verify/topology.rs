@@ -3,7 +3,7 @@
 use std::assert_matches;
 
 use redlock_driver::topology::{Finding, FindingKind, Severity, TopologyReport};
-use redlock_driver::{Config, Manager};
+use redlock_driver::{Config, Hazard, Manager};
 
 use crate::harness::{
     Cluster, Commands, FakeServer, HANG_LIMIT, Refusal, Server, Service, may_own_servers,
@@ -260,7 +260,17 @@ pub async fn silent_nodes_are_reported_by_the_deadline<R: Adapter>() {
     let report = manager.verify(HANG_LIMIT).await.unwrap();
     assert_matches!(
         kinds(&report)[..],
-        [FindingKind::Unchecked { .. }],
+        [
+            FindingKind::Unchecked { .. },
+            FindingKind::Unprotected {
+                hazard: Hazard::Failover,
+                ..
+            },
+            FindingKind::Unprotected {
+                hazard: Hazard::Eviction,
+                ..
+            },
+        ],
         "{report:?}"
     );
     assert_eq!(report.worst(), Some(Severity::Warning));

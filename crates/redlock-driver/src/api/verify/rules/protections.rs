@@ -35,3 +35,35 @@ fn keeps_all_keys(node: &NodeFacts) -> bool {
     let mut servers = node.servers().map(|(_, server)| server);
     node.server.is_ok() && servers.all(|server| forgets(server).is_empty())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::verify::facts::ServerFacts;
+    use crate::request::Protections;
+
+    /// Returns the hazards with a finding, if all protections have this state.
+    fn found(info: &str, state: &Protection) -> Vec<Hazard> {
+        let mut node = NodeFacts::of_server("a", Ok(Some(ServerFacts::from_info(info))));
+        node.protections = Protections::from_fn(|_| state.clone());
+
+        let mut findings = Vec::new();
+        check(&node, &Tried::Held, &mut findings);
+
+        let hazard_of = |finding: Finding| match finding.kind {
+            FindingKind::Unprotected { hazard, .. } => hazard,
+            other => panic!("{other:?}"),
+        };
+        findings.into_iter().map(hazard_of).collect()
+    }
+
+    #[test]
+    fn protection_that_is_off_or_unknown_is_a_finding_unless_the_server_needs_none() {
+        for state in [Protection::Unknown, Protection::Off(OffReason::NoScripts)] {
+            let all = [Hazard::Restart, Hazard::Failover, Hazard::Eviction];
+            assert_eq!(found("aof_enabled:0", &state), all);
+            assert_eq!(found("aof_enabled:1", &state), all[1..]);
+        }
+        assert_eq!(found("aof_enabled:0", &Protection::InForce), []);
+    }
+}

@@ -1,11 +1,23 @@
 //! The steps that tell users which protections are in force.
 
 use super::NodeMachine;
+use crate::redis::codec::{RunReply, ServerState};
 use crate::redis::rules::outbox::{Notice, Output};
 use crate::redis::rules::server::protection::Confirmation;
 use crate::request::{Hazard, Protection};
 
 impl<S> NodeMachine<S> {
+    /// Takes the server of a new connection, before its reply is reviewed.
+    pub(super) fn begin_protection_review(&mut self, run: &RunReply, server: &ServerState) {
+        self.protections.on_run(run, server);
+
+        // After a restart or a failover, the replicas have yet to connect. The log reports that as
+        // the state of a new server, for which cron sends no mail.
+        if self.protections.take_other_run(server) {
+            self.report_protection(Hazard::Failover, Protection::Unknown);
+        }
+    }
+
     /// Reports the protections that follow from `INFO` and the restart guard.
     pub(super) fn review_server_protections(&mut self) {
         let restart = self.protections.against_restart();

@@ -103,7 +103,7 @@ impl<S> NodeMachine<S> {
         let is_in_use = self.is_in_use(generation);
         if is_in_use {
             self.update_long_guard(now, asked_at, &server);
-            self.protections.on_run(&run, &server);
+            self.begin_protection_review(&run, &server);
         }
 
         let lists_replicas = server.replication.as_ref().is_some_and(|it| it.is_primary);

@@ -140,8 +140,20 @@ fn error_for_the_mark_says_what_the_server_can_do() {
     let end = |code| play(guarded(), [Ok(vec![info(YOUNG), error(code, "")])]).1;
 
     assert_matches!(end("LOADING").unwrap().run, RunReply::Unavailable(_));
-    assert_matches!(end("NOPERM").unwrap().run, RunReply::Unsupported);
+    assert_matches!(end("NOPERM").unwrap().run, RunReply::Known(_, None));
     end("NOAUTH").unwrap_err();
+}
+
+#[test]
+fn uptime_takes_the_place_of_a_refused_mark() {
+    let end = |info| play(guarded(), [Ok(vec![info, error("NOPERM", "")])]).1;
+
+    // The server's number may be almost one second too high.
+    assert!(!report(end(info("run_id:a uptime_in_seconds:2"))).is_marked);
+    assert!(report(end(info("run_id:a uptime_in_seconds:3"))).is_marked);
+
+    let without_info = end(error("NOPERM", ""));
+    assert_matches!(without_info.unwrap().run, RunReply::Unsupported);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Decides which protections are in force at the server of the current connection.
 
+use std::mem;
 use std::sync::Arc;
 
 use crate::redis::codec::{ListSource, RunReply, ServerState, Support};
@@ -10,6 +11,7 @@ pub(crate) struct ProtectionReview {
     settings: NodeSettings,
     /// Whether holders read their keys, and so hear of a restart or an eviction in time.
     short_guard: Protection,
+    run_id: Option<Box<str>>,
     replication: Replicated,
     /// The states of the last review.
     last: Protections,
@@ -39,6 +41,7 @@ impl ProtectionReview {
         Self {
             settings,
             short_guard: Protection::Unknown,
+            run_id: None,
             replication: Replicated::Unknown,
             last: Protections::default(),
         }
@@ -57,6 +60,12 @@ impl ProtectionReview {
                 Protection::Off(OffReason::NoScripts)
             }
         };
+    }
+
+    /// Takes the server of a new connection. Returns whether it has restarted, or is another one.
+    pub(crate) fn take_other_run(&mut self, server: &ServerState) -> bool {
+        let run_id = server.run.as_ref().and_then(|run| run.id.clone());
+        mem::replace(&mut self.run_id, run_id) != self.run_id
     }
 
     /// Takes the reply to a query. Returns whether it says anything about replicas.

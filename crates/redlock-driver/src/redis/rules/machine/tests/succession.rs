@@ -4,6 +4,7 @@ use std::assert_matches;
 
 use super::*;
 use crate::redis::testing::{delete, extend, set};
+use crate::request::{Hazard, OffReason, ProtectionEvent};
 
 const PRIMARY: &str =
     "master_replid:old master_replid2:000 repl_backlog_active:1 master_repl_offset:100";
@@ -139,7 +140,8 @@ fn successor_gets_the_last_release_and_the_extension_that_has_waited() {
     node.other = Some(Node::new(PROMOTED).server);
     node.pass(1_000);
     assert_eq!(node.result(extension), Some(&Ok(Reply::Int(1))));
-    assert_eq!(node.notices, [Notice::Successor]);
+    let ended = ProtectionEvent::Ended(Hazard::Failover, OffReason::NoReplica);
+    assert_eq!(node.notices, [Notice::Protection(ended), Notice::Successor]);
     assert_eq!(node.server.take_count("EVAL"), 2);
 
     assert_eq!(node.call(set(3, 0)), Ok(Reply::Ok));
