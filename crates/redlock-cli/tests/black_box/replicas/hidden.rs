@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use redis::cmd;
 use redlock_tests::harness::{
     HANG_LIMIT, Relay, ReplicaList, SERVICES, SentinelDeployment, Server, Service, may_own_servers,
-    wait_until,
+    report_not_run, wait_until,
 };
 use redlock_tokio::{Error, Lease, Manager};
 use tokio::time::sleep;
@@ -103,11 +103,32 @@ fn replica_that_stops_holds_up_no_user_with_role_in_place_of_info() {
     let user = format!("{WITHOUT_INFO} +role");
     let [primary, replica] = primary_and_replica(&Server::builder().relayed().config(&user));
 
+    assert_only_online_replica_is_awaited(&primary, &replica);
+}
+
+#[test]
+#[ignore = "slow"]
+fn replica_that_stops_holds_up_no_user_without_info_from_redis_7_2_on_each_server() {
+    if !may_own_servers() {
+        return;
+    }
+    let [primary, replica] = primary_and_replica(&Server::builder().relayed().config(WITHOUT_INFO));
+    if is_before_7_2(&primary) {
+        return report_not_run("on this server, WAIT cannot count the replicas that are online");
+    }
+
+    assert_only_online_replica_is_awaited(&primary, &replica);
+}
+
+fn assert_only_online_replica_is_awaited(primary: &Server, replica: &Server) {
     runtime().block_on(async {
         let manager = connected_manager(&as_user("limited", &primary.relay().url())).await;
         primary.relay().delay_replication(LAG);
         let lease = acquire(&manager, "late").await;
-        assert!(has_key(&replica, lease.resource()));
+        assert!(has_key(replica, lease.resource()));
+
+        // A new connection counts the replicas only once in 5 s.
+        sleep(seconds(3)).await;
 
         replica.kill();
         wait_until("the primary has no replica", HANG_LIMIT, || {
@@ -115,7 +136,7 @@ fn replica_that_stops_holds_up_no_user_with_role_in_place_of_info() {
         });
 
         let (_lease, took) = timed(acquire(&manager, "alone")).await;
-        assert!(took <= promised(seconds(1)), "{took:?}");
+        assert!(took <= promised(seconds(2)), "{took:?}");
     });
 }
 
@@ -236,10 +257,13 @@ impl Client {
             self.service.replicas,
             ReplicaList::RoleOnly | ReplicaList::NoSection
         );
-        let version = primary.info("redis_version").unwrap();
-        let is_before_7_2 = version.starts_with("6.") || version.starts_with("7.0.");
-        !(is_hidden && is_before_7_2)
+        !(is_hidden && is_before_7_2(primary))
     }
+}
+
+fn is_before_7_2(server: &Server) -> bool {
+    let version = server.info("redis_version").unwrap();
+    version.starts_with("6.") || version.starts_with("7.0.")
 }
 
 /// Returns the services that can acquire and release leases.

@@ -42,6 +42,7 @@ pub(super) use self::outbox::{GuardQuery, LeaveReason, Notice, Output};
 pub(super) use self::requests::acceptance::UNMANAGED_TIMEOUT;
 pub(super) use self::requests::redirects::{MAX_REDIRECTS, TICK_INTERVAL};
 pub(super) use self::server::dial_query::{DialQuery, NextQuery};
+pub(super) use self::server::replica_count::ReplicaCount;
 pub(super) use self::shard::{PrimaryStatus, RerouteScope, Rerouted, ShardHealth};
 
 #[cfg(test)]

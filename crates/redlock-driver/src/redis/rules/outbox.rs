@@ -62,6 +62,9 @@ pub(crate) enum Output {
     ListReplicas,
     /// Try to reach these members of the cluster, and pass the result to `on_cluster_contact`.
     AskCluster(ContactQuery),
+    /// Count the replicas on a new connection, for the writes on that of this generation. Pass the
+    /// result to `on_replicas_counted`.
+    CountReplicas(u64),
     /// Writes have begun to wait for a replica. Pass the result of `take_deferrals` to their callers.
     Deferred,
     Notice(Notice),

@@ -397,6 +397,7 @@ impl World {
                 | Output::Notice(_)
                 | Output::ReplicaOnline(_)
                 | Output::AskCluster(_)
+                | Output::CountReplicas(_)
                 | Output::Deferred
                 | Output::NotReplaced(_) => {}
             }

@@ -1,5 +1,5 @@
-//! Asks about the server of a node: in a dial, then until the server grants leases, and in a
-//! cluster while a replica is silent.
+//! Asks about the server of a node: in a dial, then until the server grants leases, and while
+//! a replica is silent.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use redlock_core::Cause;
 use super::shared::Shared;
 use crate::redis::cluster::contact::find_contact;
 use crate::redis::codec::{Greeting, Mark, PackedPipeline, Support};
-use crate::redis::connect::call;
+use crate::redis::connect::{Attempt, Purpose, call};
 use crate::redis::endpoint::Endpoint;
 use crate::redis::rules::pipeline::{ClusterContact, ContactQuery};
-use crate::redis::rules::{DialQuery, GuardQuery, NextQuery};
+use crate::redis::rules::{DialQuery, GuardQuery, NextQuery, ReplicaCount};
 use crate::redis::socket::{Connect, Connection};
 use crate::runtime::timeout;
 
@@ -109,6 +109,28 @@ pub(super) async fn ask_cluster<R: Connect>(shared: Arc<Shared<R>>, query: Conta
         replicas: found.replicas,
     });
     shared.input(|machine, now| machine.on_cluster_contact(now, contact));
+}
+
+/// Counts the replicas on a new connection, and passes their number on if the server tells it.
+pub(super) async fn count_replicas<R: Connect>(shared: Arc<Shared<R>>, generation: u64) {
+    let runtime = &shared.runtime;
+    let limit = shared.lock().machine.connect_timeout();
+    let attempt = Attempt::until(runtime.now().saturating_add(limit));
+
+    let query = async {
+        let connection = shared
+            .endpoint
+            .connect(runtime, &attempt, Purpose::Requests);
+        let connection = connection.await.ok()?;
+
+        let mut commands = PackedPipeline::default();
+        ReplicaCount::AT_ONCE.pack(&mut commands);
+        ReplicaCount::all_online(&call(&connection, commands).await.ok()?)
+    };
+
+    if let Some(Some(count)) = timeout::timeout_at(runtime, attempt.deadline, query).await {
+        shared.input(|machine, _| machine.on_replicas_counted(generation, count));
+    }
 }
 
 /// Repeats the queries of the dial, at a server that did not serve commands or tell its age.

@@ -47,6 +47,10 @@ impl<S> NodeMachine<S> {
             self.out.wake_at(at);
         }
 
+        if connection.take_recount(now) {
+            self.out.push(Output::CountReplicas(generation));
+        }
+
         let has_waited = next_timeout.is_some() || !settled.is_empty();
         match &mut self.kind {
             // Only a recent list of the sentinels can rule out a silent replica.
@@ -108,6 +112,13 @@ impl<S> NodeMachine<S> {
     pub(crate) fn on_cluster_contact(&mut self, now: Instant, contact: Option<ClusterContact>) {
         if let NodeKind::Shard(shard) = &mut self.kind {
             shard.on_contact(now, contact);
+        }
+    }
+
+    /// Takes the result of [`Output::CountReplicas`]. The next reply of the primary is judged by it.
+    pub(crate) fn on_replicas_counted(&mut self, generation: u64, count: usize) {
+        if let Some(connection) = self.connections.get_mut(generation) {
+            connection.on_recount(count);
         }
     }
 

@@ -22,7 +22,7 @@ pub(crate) enum CountScope {
 
 /// The query of a count that is sent next.
 #[derive(Clone, Copy)]
-pub(super) enum ReplicaCount {
+pub(crate) enum ReplicaCount {
     /// `HELLO` for the version, and a `WAIT` that does not block.
     Quick { may_wait: bool },
     /// A `WAIT` for one replica.
@@ -30,6 +30,17 @@ pub(super) enum ReplicaCount {
 }
 
 impl ReplicaCount {
+    pub(crate) const AT_ONCE: Self = Self::Quick { may_wait: false };
+
+    /// Reads the replies to [`AT_ONCE`](Self::AT_ONCE). Returns `None` unless they count all replicas
+    /// that are online.
+    pub(crate) fn all_online(replies: &[Reply]) -> Option<usize> {
+        match replies {
+            [hello, Reply::Int(count)] if counts_all(hello) => usize::try_from(*count).ok(),
+            _ => None,
+        }
+    }
+
     /// Returns the first query, if a dial with this result needs one.
     pub(super) fn for_dial(scope: Option<CountScope>, greeting: &Greeting) -> Option<Self> {
         let scope = scope?;
@@ -44,7 +55,7 @@ impl ReplicaCount {
         is_needed.then_some(Self::Quick { may_wait })
     }
 
-    pub(super) fn pack(self, out: &mut PackedPipeline) {
+    pub(crate) fn pack(self, out: &mut PackedPipeline) {
         match self {
             Self::Quick { .. } => {
                 out.push([&b"HELLO"[..]], 0);

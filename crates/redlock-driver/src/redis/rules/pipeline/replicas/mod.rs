@@ -5,12 +5,13 @@
 //!
 //! | module | who confirms |
 //! | --- | --- |
-//! | [`history`], [`watch`], [`unconfirmed`] | by default, one replica that a failover would promote, and all in a cluster |
+//! | [`history`], [`watch`], [`recount`], [`unconfirmed`] | by default, one replica that a failover would promote, and all in a cluster |
 //! | [`required`] | as many replicas as the setting `replicas` says |
 //! | [`confirmation`] | all that could be promoted, in place of a sentinel that is missing |
 
 pub(super) mod confirmation;
 pub(super) mod history;
+mod recount;
 pub(super) mod required;
 pub(super) mod unconfirmed;
 pub(crate) mod wait_timeout;

@@ -15,6 +15,7 @@ use std::time::Duration;
 use redlock_core::{Cause, CauseKind, Instant, Problem, Reply};
 
 use super::history::{Awaited, ContactQuery, ReplicaHistory, Supervisor};
+use super::recount::Recount;
 use super::wait_timeout;
 use crate::redis::codec::{ListSource, OnlineReplica, Replication};
 use crate::redis::rules::pipeline::query::{Query, QueryReply, Topics, Wait};
@@ -32,17 +33,7 @@ pub(crate) struct ReplicaWatch {
     history: ReplicaHistory,
     /// The addresses of the online replicas without which writes go on.
     left_out: Vec<Arc<str>>,
-    role: RoleCount,
-}
-
-/// Whether `ROLE` counts the replicas while writes wait. `WAIT` alone cannot tell a replica that has
-/// stopped from a frozen one.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum RoleCount {
-    Needless,
-    /// The user may not send `INFO`.
-    Wanted,
-    Refused,
+    recount: Recount,
 }
 
 enum State {
@@ -95,7 +86,7 @@ impl ReplicaWatch {
             round_trip: None,
             history: ReplicaHistory::default(),
             left_out: Vec::new(),
-            role: RoleCount::Needless,
+            recount: Recount::default(),
         }
     }
 
@@ -184,7 +175,7 @@ impl ReplicaWatch {
         let mut query = Query::NONE;
         if self.has_list {
             query.ask(self.list);
-        } else if self.role == RoleCount::Wanted {
+        } else if self.recount.uses_role() {
             query.ask(Topics::COUNT);
         }
 
@@ -204,6 +195,16 @@ impl ReplicaWatch {
             timeout,
         });
         Some(query)
+    }
+
+    /// Returns whether a new connection must count the replicas, because writes wait for them.
+    pub(crate) fn take_recount(&mut self, now: Instant) -> bool {
+        self.are_late() && !self.has_list && self.recount.take_connection(now)
+    }
+
+    /// Takes the number of replicas that a new connection has counted.
+    pub(crate) const fn on_recount(&mut self, count: usize) {
+        self.recount.on_counted(count);
     }
 
     /// Returns the cause for a write that ends without its confirmation. It names the replicas.
@@ -243,9 +244,9 @@ impl ReplicaWatch {
         // The reply may have been unread for long, while this process was stopped.
         let asked_at = now.saturating_sub(took);
         let is_list_refused = reply.server.info.refusal().is_some() && self.list != Topics::ROLE;
-        self.review_role(reply);
+        let recounted = self.recount.on_reply(reply);
 
-        let list = match &reply.server.replication {
+        let list = match reply.server.replication.as_ref().or(recounted.as_ref()) {
             // Its writes are lost when it synchronizes with the new primary.
             Some(list) if !list.is_primary => {
                 return Findings::failure("the server is not a primary any more");
@@ -286,19 +287,6 @@ impl ReplicaWatch {
 
         if let State::Confirming(successors) = &mut self.state {
             successors.are_late = after > wait_timeout::MAX_FOR_SUCCESSOR;
-        }
-    }
-
-    /// Notes whether `ROLE` must count the replicas, and may. Only Redis itself replies `NOPERM`, and
-    /// a proxy might close the connection at `ROLE`.
-    fn review_role(&mut self, reply: &QueryReply) {
-        let info_refusal = reply.server.info.refusal();
-        let lacks_permission = info_refusal.is_some_and(|it| it.code() == Some("NOPERM"));
-
-        if reply.asked.asks(Topics::COUNT) && reply.server.replication.is_none() {
-            self.role = RoleCount::Refused;
-        } else if lacks_permission && self.role == RoleCount::Needless {
-            self.role = RoleCount::Wanted;
         }
     }
 
