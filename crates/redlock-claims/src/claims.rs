@@ -60,7 +60,7 @@ impl<R: Runtime> Claims<R> {
     ///   `MemoryServer`.
     /// - [`Error::InvalidName`] for a name that is empty, or has a brace and no `{tag}`.
     /// - [`Error::Lease`] for a name of more than 256 KiB.
-    /// - [`Error::Unsupported`] for a manager with `hold_at_least` or `repair(true)`.
+    /// - [`Error::Unsupported`] for a manager with `hold_at_least`.
     pub fn new(manager: &Manager<R>, name: impl Into<Arc<str>>) -> Result<Self, Error> {
         let scripts = manager.script_runner().ok_or(Error::NoServer)?;
         let settings = manager.config().to_builder().attempts(ATTEMPTS);
@@ -86,7 +86,7 @@ impl<R: Runtime> Claims<R> {
     ///
     /// # Errors
     /// [`Error::Lease`] for settings that cannot work, and [`Error::Unsupported`] for
-    /// `hold_at_least`, `repair(true)`, and another `restart_guard` than that of the manager.
+    /// `hold_at_least`, and for another `restart_guard` than that of the manager.
     pub fn configure(
         self,
         change: impl FnOnce(ConfigBuilder) -> ConfigBuilder,
@@ -134,7 +134,6 @@ impl<R: Runtime> Claims<R> {
         for (setting, is_set) in [
             ("restart_guard", has_own_guard),
             ("hold_at_least", config.hold_at_least().is_some()),
-            ("repair", config.demands_repair()),
         ] {
             if is_set {
                 return Err(Error::Unsupported { setting });

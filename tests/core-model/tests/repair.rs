@@ -12,15 +12,6 @@ fn lease_is_lost_only_if_a_majority_has_lacked_its_key() {
 }
 
 #[test]
-fn explicit_repair_counts_from_the_round_after_it() {
-    let setup = Setup {
-        repair: Some(true),
-        ..two_losses()
-    };
-    verify(&setup, 4_605);
-}
-
-#[test]
 fn lease_on_two_of_three_nodes_gains_the_third() {
     let setup = Setup {
         misses_last_node: true,

@@ -191,15 +191,6 @@ fn holder_that_misses_a_whole_run_keeps_a_lease_that_another_client_has_had() {
     assert_false_hold(&cut_off_twice(Reach::MissesRuns));
 }
 
-/// This is a limit: with `repair(true)`, a repaired node counts although no renewal has succeeded.
-#[test]
-fn explicit_repair_keeps_a_lease_that_another_client_has_had() {
-    assert_false_hold(&Setup {
-        repair: Some(true),
-        ..cut_off_from_one_of_two()
-    });
-}
-
 #[track_caller]
 fn assert_false_hold(setup: &Setup) {
     let steps = counterexample(setup, NO_FALSE_HOLD);

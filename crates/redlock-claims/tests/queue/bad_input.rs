@@ -38,13 +38,16 @@ async fn unusable_input_is_refused_before_anything_is_sent() {
         queue
             .clone()
             .configure(|settings| settings.hold_at_least(ms(9))),
-        queue.clone().configure(|settings| settings.repair(true)),
         queue
             .clone()
             .configure(|settings| settings.restart_guard(HANG_LIMIT)),
     ] {
         assert_matches!(refused, Err(Error::Unsupported { .. }));
     }
+    let with_defaults = queue
+        .clone()
+        .configure(|settings| settings.repair(true).restart_guard(ms(2_000)));
+    assert_matches!(with_defaults, Ok(_));
     assert_matches!(
         queue.configure(|settings| settings.attempts(0)),
         Err(Error::Lease(_))

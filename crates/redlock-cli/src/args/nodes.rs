@@ -92,7 +92,7 @@ pub(crate) struct DurabilityArgs {
     /// Take locks from a Redis that is evicting keys, and accept a second holder
     #[arg(long)]
     allow_eviction: bool,
-    /// Take no lock this long after a Redis restart: 0, or above --ttl [default: 2s]
+    /// Take no lock this long after a Redis restart: 0, 2s, or above --ttl [default: 2s]
     ///
     /// By default, a server that has just started grants nothing for 2s, in which holders set their
     /// keys again. 0 turns that off. A guard above the longest TTL of any client also covers a holder

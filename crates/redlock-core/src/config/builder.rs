@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use super::settings::{Store, check_ttl, guard_for};
 use crate::config::{Config, ConfigError, DriftFactor, Renewal, Ttl};
+use crate::restart_guard::RestartGuard;
 
 const MIN_DURATION: Duration = Duration::from_millis(1);
 
@@ -21,7 +22,7 @@ pub struct ConfigBuilder {
     renew_attempts: Option<u32>,
     max_hold: Option<Duration>,
     hold_at_least: Option<Duration>,
-    repair: Option<bool>,
+    repair: bool,
     restart_guard: Option<Duration>,
     replicas: Option<u32>,
     allow_eviction: bool,
@@ -147,12 +148,10 @@ impl ConfigBuilder {
     /// Lets an automatic renewal store the token again at nodes that have lost it, for example
     /// because they were down at the acquire. On by default, and without effect on a single node.
     ///
-    /// By default, a repaired node counts once the other nodes have granted a renewal, which shows
-    /// that no other client has had the lease. With `repair(true)` it counts from the next renewal
-    /// on. That keeps a lease whose bare majority loses a node before the repair. But a holder that
-    /// is cut off from a restarting node may then never learn of a second holder.
+    /// A repaired node counts once the other nodes have granted a renewal, which shows that no other
+    /// client has had the lease.
     pub const fn repair(mut self, repair: bool) -> Self {
-        self.repair = Some(repair);
+        self.repair = repair;
         self
     }
 
@@ -275,8 +274,12 @@ impl ConfigBuilder {
             });
         }
 
+        // The duration of the default guard names that guard, and not a long one.
+        let is_default = |guard: &Duration| *guard == RestartGuard::DURATION;
+        let restart_guard = self.restart_guard.filter(|guard| !is_default(guard));
+
         // A restarted node must not vote until every key that it has lost would have expired.
-        let long_guard = self.restart_guard.filter(|guard| !guard.is_zero());
+        let long_guard = restart_guard.filter(|guard| !guard.is_zero());
         at_least(guard_for(drift, ttl), "restart_guard", long_guard)?;
 
         // A renewal must be due while the lease is still valid.
@@ -306,7 +309,7 @@ impl ConfigBuilder {
             max_hold: self.max_hold,
             hold_at_least: self.hold_at_least,
             repair: self.repair,
-            restart_guard: self.restart_guard,
+            restart_guard,
             replicas: self.replicas,
             allow_eviction: self.allow_eviction,
             wake_on_release: self.wake_on_release,
@@ -382,6 +385,53 @@ mod tests {
         assert_eq!(config.renew_interval(config.ttl()), Some(ms(10_000)));
         assert!(config.repair());
         assert!(config.fencing_by_clock());
+    }
+
+    #[test]
+    fn default_that_is_written_down_equals_one_that_is_left_out() {
+        let written = [
+            Config::builder().ttl(ms(30_000)),
+            Config::builder().auto_renew(Renewal::ThirdOfTtl),
+            Config::builder().repair(true),
+            Config::builder().attempts(3),
+            Config::builder().retry_delay(ms(200)),
+            Config::builder().wake_on_release(true),
+            Config::builder().drift_factor(0.01),
+            Config::builder().allow_eviction(false),
+            Config::builder().restart_guard(ms(2_000)),
+        ];
+        for builder in written {
+            assert_eq!(builder.build(), Ok(Config::default()));
+        }
+    }
+
+    /// A `Config` remembers that these are set, because their defaults follow the ttl or the nodes.
+    #[test]
+    fn derived_default_that_is_written_down_has_the_same_value() {
+        let written = Config::builder()
+            .operation_timeout(ms(500))
+            .auto_renew(ms(10_000))
+            .fencing_by_clock(true);
+        let values = |config: Config| {
+            let interval = config.renew_interval(config.ttl());
+            (
+                config.operation_timeout(),
+                interval,
+                config.fencing_by_clock(),
+            )
+        };
+
+        assert_eq!(values(written.build().unwrap()), values(Config::default()));
+    }
+
+    #[test]
+    fn guard_of_2_s_is_the_default_with_any_ttl() {
+        for ttl in [ms(1_000), ms(3_600_000)] {
+            let left_out = Config::builder().ttl(ttl);
+            let written = left_out.clone().restart_guard(ms(2_000));
+
+            assert_eq!(written.build().unwrap(), left_out.build().unwrap());
+        }
     }
 
     #[test]

@@ -43,7 +43,7 @@ pub struct Config {
     pub(super) renew_attempts: Option<NonZeroU32>,
     pub(super) max_hold: Option<Duration>,
     pub(super) hold_at_least: Option<Duration>,
-    pub(super) repair: Option<bool>,
+    pub(super) repair: bool,
     pub(super) restart_guard: Option<Duration>,
     pub(super) replicas: Option<u32>,
     pub(super) allow_eviction: bool,
@@ -196,14 +196,7 @@ impl Config {
     /// Whether a renewal stores the token again at nodes that have lost it.
     #[must_use]
     pub const fn repair(&self) -> bool {
-        !matches!(self.repair, Some(false))
-    }
-
-    /// Whether the user has set `repair(true)`. For our own crates, and not part of the API.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn demands_repair(&self) -> bool {
-        matches!(self.repair, Some(true))
+        self.repair
     }
 
     /// Returns the long restart guard: the uptime below which a server gives no votes. `None` for the
@@ -301,7 +294,7 @@ impl Default for Config {
             renew_attempts: None,
             max_hold: None,
             hold_at_least: None,
-            repair: None,
+            repair: true,
             restart_guard: None,
             replicas: None,
             allow_eviction: false,

@@ -206,14 +206,9 @@ impl LeaseMachine {
             node.on_repair_sent(self.outbox.push_commands(repair));
             self.extensions.on_repair_sent(id);
 
-            // A user who has set `repair(true)` accepts that the node may have voted for another
-            // client.
-            if !self.spec.config().demands_repair() {
-                node.suspend();
-            }
-            if node.is_suspended()
-                && let Phase::Held(held) = &mut self.phase
-            {
+            // While it lacked our key, the node may have voted for another client.
+            node.suspend();
+            if let Phase::Held(held) = &mut self.phase {
                 held.late_renewals.on_repair_sent();
             }
         }

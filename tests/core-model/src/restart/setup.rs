@@ -37,8 +37,6 @@ pub struct Setup {
     pub reach: Reach,
     /// The interval of automatic renewal.
     pub renewal: Option<u8>,
-    /// The setting `repair`, or `None` for its default.
-    pub repair: Option<bool>,
     /// Whether leases have fencing tokens.
     pub fenced: bool,
     /// Whether the last server misses the acquire of the holder.
@@ -106,8 +104,7 @@ pub enum Sabotage {
 }
 
 impl Setup {
-    /// Creates a model with one restart, whose holder has the default `repair` and reaches the
-    /// server within the guard.
+    /// Creates a model with one restart, whose holder reaches the server within the guard.
     #[must_use]
     pub const fn new(nodes: usize) -> Self {
         Self {
@@ -123,7 +120,6 @@ impl Setup {
             last_fault: 2,
             reach: Reach::WithinGuard,
             renewal: Some(2),
-            repair: None,
             fenced: false,
             misses_last_node: false,
             begins_with_acquire: nodes == 1,
@@ -142,13 +138,10 @@ impl Setup {
             (Client::Rival, Some(later)) => later.ttl,
             _ => TTL,
         };
-        let mut config = Config::builder()
+        let config = Config::builder()
             .ttl(ticks(ttl))
             .operation_timeout(ticks(1))
             .auto_renew(renewal);
-        if let Some(repair) = self.repair {
-            config = config.repair(repair);
-        }
 
         let names: Vec<_> = (0..self.nodes)
             .map(|node| format!("n{node}").into())

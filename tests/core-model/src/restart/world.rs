@@ -354,10 +354,6 @@ impl World {
     }
 
     fn begin_round(&mut self, setup: &Setup) {
-        // With this setting, a repair counts from the next round on, whatever became of its own.
-        if setup.repair == Some(true) {
-            self.gaps.on_granted();
-        }
         self.gaps.begin_round();
 
         for node in 0..setup.nodes {

@@ -47,6 +47,9 @@ fn the_first_call_on_a_new_server_waits_unless_the_guard_is_0() {
         let line = format!("{subcommand} --resource job {rest}");
         assert!(time_on_new_server(&line) >= ms(2_000));
 
+        let line = format!("{subcommand} --restart-guard 2s --resource job {rest}");
+        assert!(time_on_new_server(&line) >= ms(2_000));
+
         // A busy machine delays any call, so there are several tries.
         let line = format!("{subcommand} --restart-guard 0 --resource job {rest}");
         assert!((0..10).any(|_| time_on_new_server(&line) < ms(2_000)));

@@ -115,11 +115,7 @@ fn settings(bytes: &mut Bytes<'_>, nodes: usize, drift: Drift, fenced: bool) -> 
     // Leases with and without fencing tokens exclude each other, so not all clients need them.
     let fenced = fenced || (nodes > 1 && switches & 64 != 0);
     let wall_clock = (switches & 128 != 0).then(|| ms(u64::from(amount)));
-    let repairs = switches & 16 != 0;
-    let has_default_repair = repairs && amount % 2 == 1;
-    if !has_default_repair {
-        builder = builder.repair(repairs);
-    }
+    builder = builder.repair(switches & 16 != 0);
     let config = builder.build().expect("settings within their bounds");
     let names = (0..nodes)
         .map(|number| format!("n{number}").into())

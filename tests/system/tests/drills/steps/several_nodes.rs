@@ -1,4 +1,4 @@
-//! Three independent nodes. The clients have `repair(true)`.
+//! Three independent nodes.
 
 use std::thread;
 use std::time::Duration;
@@ -107,7 +107,7 @@ fn client(
 ) -> impl Fn() -> Manager + use<> {
     let (addresses, config) = (
         urls.map(|url| access.address(&url)),
-        config.repair(true).build().unwrap(),
+        config.build().unwrap(),
     );
     move || Manager::redlock(addresses.clone(), config.clone()).unwrap()
 }
