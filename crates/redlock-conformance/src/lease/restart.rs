@@ -4,7 +4,7 @@
 //! may be the cause.
 
 use futures_util::future::join;
-use redlock_core::{Error, LockLost, LossReason};
+use redlock_core::{ConfigBuilder, Error, LockLost, LossReason};
 use redlock_driver::Runtime;
 
 use super::super::outcome::{During as _, Failure, Outcome, must, should};
@@ -57,7 +57,7 @@ pub(super) async fn refusing_node_comes_back<R: Runtime>(runtime: R) -> Outcome 
 
 /// Checks that a lease survives when one of three nodes loses its data, and is lost when two do.
 pub(super) async fn restarted_node_has_forgotten<R: Runtime>(runtime: R) -> Outcome {
-    let bench = LeaseBench::new(runtime, 3, |settings| settings)?;
+    let bench = LeaseBench::new(runtime, 3, without_guard)?;
     let lease = bench.lock().acquire().await.during("acquiring a lease")?;
     let all = || bench.holders() == 3;
     eventually(
@@ -102,7 +102,7 @@ pub(super) async fn restarted_node_has_forgotten<R: Runtime>(runtime: R) -> Outc
 /// The node restarts while its reply is in transit. The next attempt acquires the lease.
 pub(super) async fn restart_breaks_an_attempt<R: Runtime>(runtime: R) -> Outcome {
     let bench = LeaseBench::new(runtime, 1, |settings| {
-        settings.attempts(3).retry_delay(ms(5))
+        without_guard(settings).attempts(3).retry_delay(ms(5))
     })?;
     let node = &bench.nodes[0];
     node.set_reply_delay(ms(200));
@@ -132,4 +132,9 @@ pub(super) async fn restart_breaks_an_attempt<R: Runtime>(runtime: R) -> Outcome
         .await
         .during("releasing at a node that broke once")?;
     bench.is_clean("after a node broke once").await
+}
+
+/// Turns the restart guard off, so that no key is restored and no attempt waits for a restarted node.
+const fn without_guard(settings: ConfigBuilder) -> ConfigBuilder {
+    settings.restart_guard(ms(0))
 }

@@ -160,12 +160,13 @@ impl ConfigBuilder {
     ///
     /// | guard | effect |
     /// | --- | --- |
-    /// | the default | A server grants nothing for 2 s, and holders set their keys again in that time. Acquiring calls wait, and their own time begins afterwards. |
+    /// | 2 s, the default | A server grants nothing for 2 s, and holders set their keys again in that time. Acquiring calls wait, and their own time begins afterwards. |
     /// | `Duration::ZERO` | No guard, and no key is set again. For tests that start their own Redis. |
-    /// | at least the ttl plus its drift | As the default, and acquires fail while the server's uptime is below the guard. That also covers a holder that is cut off during the restart. |
+    /// | any other, of at least the ttl plus its drift | As the default, and acquires fail while the server's uptime is below the guard. That also covers a holder that is cut off during the restart. |
     ///
-    /// The default applies to the connections that the library opens to Redis itself. It does not
-    /// apply to a proxy that keeps its connections through the restart.
+    /// The default applies to the connections that the library opens to Redis itself, and to a
+    /// `MemoryServer` that has restarted. It does not apply to a proxy that keeps its connections
+    /// through the restart.
     ///
     /// A long guard must cover the longest ttl that *any* client of the nodes uses, and all clients
     /// must set it. Only the ttl of this configuration can be checked, and not

@@ -73,6 +73,16 @@ impl MemoryNode {
         self.run_until(now);
     }
 
+    /// Returns whether a new request would be executed and answered. For our own crates, and not part
+    /// of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_serving(&self) -> bool {
+        let faults = &self.faults;
+        let is_cut_off = faults.refusing || faults.loses_requests || faults.loses_replies;
+        !is_cut_off && faults.hangs_until.is_none()
+    }
+
     /// Restarts the server without its data. Requests without a reply fail with an unknown outcome,
     /// because their connection broke, and are not executed any more. A hang ends.
     pub fn restart_empty(&mut self) {

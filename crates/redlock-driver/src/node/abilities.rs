@@ -27,7 +27,7 @@ pub(crate) struct Abilities {
     pub(crate) supports_trials: bool,
     /// A watch reports each change of its key, or ends.
     pub(crate) has_reliable_watches: bool,
-    /// A restart of its server ends its connections, so it can have the short restart guard.
+    /// It notices a restart of its server, so it can have the short restart guard.
     pub(crate) notices_restarts: bool,
     pub(crate) accepts_restart_guard: bool,
     pub(crate) accepts_replicas: bool,
@@ -77,7 +77,6 @@ impl Abilities {
     pub(super) const IN_MEMORY: Self = Self {
         is_redis: false,
         is_managed: false,
-        notices_restarts: false,
         ..Self::ADDRESS
     };
 

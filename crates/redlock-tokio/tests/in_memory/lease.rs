@@ -148,7 +148,9 @@ async fn lease_expires_when_the_quorum_is_gone() {
 #[tokio::test(start_paused = true)]
 async fn renewal_continues_when_a_minority_forgets() {
     let nodes = nodes::<5>();
-    let manager = Manager::redlock(&nodes, Config::default()).unwrap();
+    // With the restart guard, both leases would restore their keys.
+    let unguarded = Config::builder().restart_guard(Duration::ZERO);
+    let manager = Manager::redlock(&nodes, unguarded.build().unwrap()).unwrap();
     let repaired = manager.lock("repaired").acquire().await.unwrap();
     let unrepaired = manager.lock("kept").configure(|it| it.repair(false));
     let kept = unrepaired.acquire().await.unwrap();
@@ -174,13 +176,12 @@ async fn renewal_continues_when_a_minority_forgets() {
 async fn restart_guard_prevents_a_second_holder() {
     for guarded in [false, true] {
         let nodes = nodes::<3>();
-        let mut config = Config::builder()
+        let guard = if guarded { seconds(11) } else { Duration::ZERO };
+        let config = Config::builder()
             .ttl(seconds(10))
             .attempts(1)
-            .auto_renew(Renewal::Off);
-        if guarded {
-            config = config.restart_guard(seconds(11));
-        }
+            .auto_renew(Renewal::Off)
+            .restart_guard(guard);
         let config = config.build().unwrap();
         let managers =
             [&config, &config].map(|config| Manager::redlock(&nodes, config.clone()).unwrap());

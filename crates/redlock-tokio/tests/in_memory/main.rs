@@ -14,6 +14,7 @@ mod pool;
 mod pool_turns;
 mod preemption;
 mod readers_writers;
+mod restart;
 mod run_within;
 mod shared_fencing;
 mod spellings;

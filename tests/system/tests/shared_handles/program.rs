@@ -28,7 +28,7 @@ pub(super) struct Program {
 }
 
 impl Program {
-    /// Draws the mode, the renewal, and whether there is a listener.
+    /// Draws the mode, the renewal, the attempts of an item, and whether there is a listener.
     pub(super) fn draw(random: &mut Random) -> Self {
         let runtime = Manual::new(random.number());
         let count = *random.one_of(&[1, 1, 3]);
@@ -47,12 +47,19 @@ impl Program {
             assert!(manager.set_listener(|_, _| ()));
         }
 
+        // With one attempt, items are set aside often enough for the calls that list them.
+        let attempts = *random.one_of(&[1, 5]);
+        let new_queue = || {
+            let queue = Claims::new(&manager, "queue").unwrap();
+            queue.configure(|it| it.attempts(attempts)).unwrap()
+        };
+
         // The resources overlap, so that callers of different types wait for each other.
         Self {
             lock: manager.lock("a"),
             any: manager.lock_any(["a", "b"]),
             locks: Locks::new([manager.lock("b"), manager.lock("c")]),
-            queue: (count == 1).then(|| Claims::new(&manager, "queue").unwrap()),
+            queue: (count == 1).then(new_queue),
             handles: Arc::default(),
             ticket: RefCell::default(),
             runtime,

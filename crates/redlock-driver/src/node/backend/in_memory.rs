@@ -6,17 +6,20 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use redlock_core::{Fault, Instant, Quarantine};
 
+use super::memory_guard::MemoryGuard;
 use super::tasks::{Order, ReplyFuture, RequestTasks};
 use super::{Backend, BackendOptions};
 use crate::node::memory::MemoryServer;
 use crate::request::{KeyWatch, NodeState, ReplySink, Request, RequestId, SendOptions};
 use crate::runtime::{Runtime, lock};
 
-/// Passes commands to a server in memory. A restart guard follows the same rule as for real
+/// Passes commands to a server in memory. Both restart guards follow the same rules as for real
 /// servers.
 pub(in crate::node) struct InMemory<R> {
     runtime: R,
     server: MemoryServer,
+    /// `None` if the guard is off.
+    short_guard: Option<MemoryGuard<R>>,
     restart_guard: Option<Duration>,
     last_restart: Arc<LastRestart>,
     tasks: RequestTasks,
@@ -33,9 +36,14 @@ pub(super) struct KnownRun {
 
 impl<R: Runtime> InMemory<R> {
     pub(in crate::node) fn new(runtime: R, server: MemoryServer, options: &BackendOptions) -> Self {
+        let has_short_guard = options.settings.applies_short_guard();
+        let short_guard =
+            has_short_guard.then(|| MemoryGuard::new(runtime.clone(), server.clone()));
+
         Self {
             runtime,
             server,
+            short_guard,
             restart_guard: options.settings.restart_guard,
             last_restart: Arc::clone(&options.health.last_restart),
             tasks: RequestTasks::new(Order::Calls, options),
@@ -43,13 +51,17 @@ impl<R: Runtime> InMemory<R> {
     }
 
     fn start(&self, request: &Request) -> ReplyFuture {
-        match self.check_guard(request) {
-            Ok(()) => Box::pin(self.server.send(&self.runtime, request)),
-            Err(fault) => Box::pin(std::future::ready(Err(fault))),
+        if let Err(fault) = self.check_guard(request) {
+            return Box::pin(std::future::ready(Err(fault)));
+        }
+
+        match &self.short_guard {
+            Some(guard) => guard.send(request),
+            None => Box::pin(self.server.send(&self.runtime, request)),
         }
     }
 
-    /// Fails if the restart guard does not allow the request yet.
+    /// Fails if the long restart guard does not allow the request yet.
     ///
     /// A server that has restarted may have lost keys, so the guard keeps it in *quarantine* until
     /// they would have expired. The number of its restarts stands for the run id of a real server.

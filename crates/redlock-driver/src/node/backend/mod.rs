@@ -13,6 +13,7 @@
 mod claims;
 mod health;
 mod in_memory;
+mod memory_guard;
 mod per_runtime;
 mod tasks;
 mod user_connection;

@@ -1,5 +1,6 @@
 //! Redis servers in this process, for tests and demonstrations.
 
+mod runs;
 mod waiting;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,8 @@ use std::time::Duration;
 
 use redlock_core::{Fault, Instant, MemoryNode, Pttl, Reply};
 
+pub(crate) use self::runs::Guard;
+use self::runs::Runs;
 use crate::request::Request;
 use crate::runtime::{Runtime, lock};
 
@@ -20,6 +23,10 @@ use crate::runtime::{Runtime, lock};
 /// those of a [`MemoryNode`].
 ///
 /// It uses the clock of a runtime. With a paused clock, a lease of 30 s expires in microseconds.
+///
+/// A new server grants leases at once. After a restart it has the
+/// [restart guard](redlock_core::ConfigBuilder::restart_guard) of a real one: it grants nothing for
+/// 2 s, in which holders set their keys again.
 ///
 /// Clones are handles to the same server. Each new server has a name of its own.
 ///
@@ -54,6 +61,7 @@ struct MemoryServerInner {
 #[derive(Default)]
 struct MemoryState {
     node: MemoryNode,
+    runs: Runs,
     last_number: u64,
     /// The commands whose reply is still wanted.
     waiting: BTreeMap<u64, ReplySlot>,
@@ -191,6 +199,9 @@ impl MemoryServer {
     }
 
     /// Restarts the server without its keys. Commands without a reply fail with an unknown outcome.
+    ///
+    /// Holders restore their keys, unless their restart guard is off. To take a lease away, call
+    /// [`remove`](Self::remove).
     pub fn restart_empty(&self) {
         self.with(|node, _| node.restart_empty());
     }
@@ -263,7 +274,12 @@ impl MemoryState {
             }
             wakers.extend(self.take_watchers());
         }
-        wakers
+
+        // After a restart, the watches of the holders go first. A lease that finds its key missing
+        // before it knows of the restart does not restore it.
+        let mut all = self.runs.take_wakers(&self.node);
+        all.append(&mut wakers);
+        all
     }
 
     fn take_watchers(&mut self) -> impl Iterator<Item = Waker> + use<> {

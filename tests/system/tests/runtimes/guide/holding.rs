@@ -48,7 +48,9 @@ async fn release_reports_a_key_that_is_gone_although_no_renewal_has_noticed() {
 
     tokio::join!(extended::run(&server), async {
         sleep(Duration::from_secs(5)).await;
-        server.restart_empty();
+        for key in server.keys() {
+            server.remove(&key);
+        }
     });
 
     let output = OUTPUT.take();
