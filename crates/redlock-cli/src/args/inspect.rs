@@ -78,6 +78,9 @@ pub(crate) struct StatusArgs {
     /// missing). A lease with a label adds host, pid, label, since_ms (Unix time, by the holder's
     /// clock), age_ms and ended. A lease of acquire has ticket: true, and its pid is null.
     ///
+    /// If the resource is free, each node that is evicting keys has evicting: true. So has the object,
+    /// if too few other nodes are left to grant a lease.
+    ///
     /// With --ticket, ticket_holds is true, false, or null if that is not known.
     #[arg(long)]
     pub(crate) json: bool,

@@ -33,7 +33,7 @@ pub(crate) fn run(args: &StatusArgs) -> Result<Code, Failure> {
         loop {
             let mut statuses = Vec::new();
             for resource in &args.resources {
-                statuses.push(store.status(resource).await);
+                statuses.push(store.status_with_eviction(resource).await);
             }
 
             let is_printed = print(&format(args, &statuses));

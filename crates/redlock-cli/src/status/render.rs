@@ -33,6 +33,9 @@ impl Report<'_> {
     pub(super) fn json(&self) -> Value {
         let node = |NodeReply { node, reply }: &NodeReply<Option<Key>>| match reply {
             Ok(Some(key)) => self.with_key(json!({ "node": node }), key),
+            Ok(None) if self.status.evicting.contains(node) => {
+                json!({ "node": node, "holder": null, "evicting": true })
+            }
             Ok(None) => json!({ "node": node, "holder": null }),
             Err(cause) => json!({ "node": node, "error": reason(cause) }),
         };
@@ -41,6 +44,9 @@ impl Report<'_> {
         let verdict = self.status.verdict();
         let mut object =
             json!({ "resource": self.status.resource, "verdict": verdict.name(), "nodes": nodes });
+        if self.status.is_refused_for_eviction() {
+            object["evicting"] = json!(true);
+        }
 
         let Verdict::Held { key, nodes } = verdict else {
             return object;
@@ -82,6 +88,9 @@ impl Report<'_> {
                 holder::id(&key.value, self.full_tokens),
                 holder::expiry(key.expiry),
             ),
+            Ok(None) if self.status.evicting.contains(&node.node) => {
+                ("free, but evicting keys".to_owned(), String::new())
+            }
             Ok(None) => ("free".to_owned(), String::new()),
             Err(cause) => (reason(cause), String::new()),
         };
@@ -106,11 +115,27 @@ impl Report<'_> {
                     holder::times(&key)
                 )
             }
+            Verdict::Free if self.status.is_refused_for_eviction() => self.why_refused(&resource),
             Verdict::Free => format!("{resource} is free"),
             Verdict::Split => {
                 format!("{resource} is split: no client holds a majority of the {of} nodes")
             }
             Verdict::Unknown => self.why_unknown(&resource),
+        }
+    }
+
+    /// Says that a free resource cannot be acquired, because of eviction.
+    fn why_refused(&self, resource: &str) -> String {
+        match &self.status.nodes[..] {
+            [only] => format!(
+                "{resource} is free, but {} grants no lease: it is evicting keys",
+                server_at(&only.node)
+            ),
+            all => format!(
+                "{resource} is free, but no lease is granted: keys are being evicted at {} of {} nodes",
+                self.status.evicting.len(),
+                all.len()
+            ),
         }
     }
 
@@ -178,6 +203,7 @@ mod tests {
         Status {
             resource: "orders".to_owned(),
             nodes,
+            evicting: Vec::new(),
         }
     }
 

@@ -39,7 +39,10 @@ pub(super) fn run(
 
     let (status, taken) = block_on(async {
         let started = Instant::now();
-        Ok((store.status(resource).await, started.elapsed()))
+        Ok((
+            store.status_with_eviction(resource).await,
+            started.elapsed(),
+        ))
     })?;
 
     let holds = holds(&ticket, &status, taken);
@@ -135,6 +138,7 @@ mod tests {
                 let status = Status {
                     resource: String::new(),
                     nodes: nodes.bytes().map(node).collect(),
+                    evicting: Vec::new(),
                 };
                 assert_eq!(
                     holds(&ticket, &status, Duration::from_secs(2)),

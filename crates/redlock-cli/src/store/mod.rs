@@ -55,7 +55,28 @@ impl Store {
         Status {
             resource: resource.to_owned(),
             nodes,
+            evicting: Vec::new(),
         }
+    }
+
+    /// Does what [`status`](Self::status) does. If the resource is free, it also asks which nodes are
+    /// evicting keys, because those grant no lease.
+    pub(crate) async fn status_with_eviction(&mut self, resource: &str) -> Status {
+        let mut status = self.status(resource).await;
+        if status.verdict() != Verdict::Free {
+            return status;
+        }
+
+        let limit = self.timeout;
+        let ask = async |(node, read): (&mut NodeStore, &NodeReply<_>)| {
+            // A node without a reply would only delay the result again.
+            let is_evicting = read.reply.is_ok() && node.is_evicting(resource, limit).await;
+            is_evicting.then(|| read.node.clone())
+        };
+        let names = join_all(self.nodes.iter_mut().zip(&status.nodes).map(ask)).await;
+
+        status.evicting = names.into_iter().flatten().collect();
+        status
     }
 
     /// Reads the key of a resource on the connections of `manager`, so that a program that waits
@@ -75,6 +96,7 @@ impl Store {
         Status {
             resource: resource.to_owned(),
             nodes: nodes.collect(),
+            evicting: Vec::new(),
         }
     }
 

@@ -64,6 +64,15 @@ impl NodeStore {
         }
     }
 
+    /// Returns whether the server that has this resource says that it is evicting keys.
+    pub(super) async fn is_evicting(&mut self, resource: &str, limit: Duration) -> bool {
+        match self {
+            Self::Redis(redis) => redis.is_evicting(resource, limit).await,
+            #[cfg(feature = "etcd")]
+            Self::Etcd(_) => false,
+        }
+    }
+
     pub(super) async fn delete(
         &self,
         resource: &str,

@@ -19,6 +19,9 @@ pub(crate) struct RedisStore {
     node: Node,
     /// The connection of the last read, if that succeeded.
     connection: Option<AnyConnection>,
+    /// Whether `INFO` has failed. It is not sent again, because a proxy may close the connection at
+    /// it, and a server logs each command that its user may not send.
+    has_failed_info: bool,
 }
 
 impl RedisStore {
@@ -26,6 +29,7 @@ impl RedisStore {
         Ok(Self {
             node: address.clone().into_node(&Tokio::default())?,
             connection: None,
+            has_failed_info: false,
         })
     }
 
@@ -148,6 +152,29 @@ impl RedisStore {
         let (keys, connection) = self.on_connection(first, limit, kept, read_all).await?;
         self.connection = Some(connection);
         Ok(keys)
+    }
+
+    /// Returns whether the server that has `key` says that it is evicting keys.
+    pub(super) async fn is_evicting(&mut self, key: &str, limit: Duration) -> bool {
+        if self.has_failed_info {
+            return false;
+        }
+
+        // On a cluster, the connection of the last read may lead to another shard.
+        let kept = self.connection.clone().filter(|_| !self.node.is_cluster());
+        let ask = async |connection: AnyConnection| Ok(connection.query(&cmd("INFO")).await);
+
+        match self
+            .attempt::<RedisResult<String>>(key, limit, kept, &ask)
+            .await
+        {
+            Ok(Ok(info)) => Node::shows_eviction(&info),
+            Ok(Err(_)) => {
+                self.has_failed_info = true;
+                false
+            }
+            Err(_) => false,
+        }
     }
 
     /// Raises a fencing counter that is smaller than `number` or missing, and returns its value.

@@ -9,6 +9,8 @@ use super::key::{Expiry, Key};
 pub(crate) struct Status {
     pub(crate) resource: String,
     pub(crate) nodes: Vec<NodeReply<Option<Key>>>,
+    /// The names of the nodes that are known to be evicting keys.
+    pub(crate) evicting: Vec<String>,
 }
 
 /// The library's verdict, with an expiry that may be unknown.
@@ -30,6 +32,17 @@ impl Status {
         self.nodes
             .iter()
             .filter_map(|node| node.reply.as_ref().ok()?.as_ref())
+    }
+
+    /// Returns whether the resource is free, but too few nodes would grant it, because others are
+    /// evicting keys.
+    pub(crate) fn is_refused_for_eviction(&self) -> bool {
+        let would_grant = |node: &&NodeReply<Option<Key>>| {
+            node.reply == Ok(None) && !self.evicting.contains(&node.node)
+        };
+        let has_majority = self.nodes.iter().filter(would_grant).count() > self.nodes.len() / 2;
+
+        !self.evicting.is_empty() && !has_majority
     }
 
     /// Returns who holds the resource, by the library's rule for a majority.
@@ -130,6 +143,7 @@ mod tests {
             Status {
                 resource: String::new(),
                 nodes: nodes.bytes().map(node).collect(),
+                evicting: Vec::new(),
             }
             .likely_holder()
         };

@@ -10,6 +10,7 @@ use redlock_core::{Cause, CauseKind};
 
 use super::Node;
 use super::backend::Primaries;
+use crate::redis::codec::ServerState;
 use crate::redis::slot_rules::hash_slot;
 use crate::redis::socket::AnyConnection;
 use crate::redis::{Endpoint, Members, Sentinels, Split, SplitSearch};
@@ -51,6 +52,16 @@ impl Node {
         self.open(key)
             .ok_or_else(|| Cause::described(CauseKind::Rejected, "this is no Redis server"))?
             .await
+    }
+
+    /// Returns whether a server with this `INFO` grants a new client no lease, because it is
+    /// evicting keys. Not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shows_eviction(info: &str) -> bool {
+        let mut state = ServerState::default();
+        state.add_fields(info);
+        state.is_full()
     }
 
     /// Connects to each primary, and returns them with their names. Not part of the API.

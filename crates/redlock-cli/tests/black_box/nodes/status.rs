@@ -1,6 +1,6 @@
 //! Tests of `redlock status` and `redlock bench`.
 
-use redlock_tests::harness::{own_servers, unique, unused_address, wait_until};
+use redlock_tests::harness::{Server, own_servers, unique, unused_address, wait_until};
 
 use crate::support::{
     Files, Finished, Running, SLACK, call, ms, node_options, redlock, shared, unhurried, urls,
@@ -84,6 +84,64 @@ fn status_shows_held_free_split_and_unknown() {
     for node in nodes {
         node.del(&resource);
     }
+}
+
+/// Makes a cache of the server, and writes twice as much as it has room for.
+fn overfill(server: &Server) {
+    server.config_set("maxmemory-policy", "allkeys-lru");
+    server.config_set("maxmemory", "16mb");
+
+    let page = "x".repeat(10_000);
+    let mut pages = redis::pipe();
+    for number in 0..3_200 {
+        pages.cmd("SET").arg(format!("page:{number}")).arg(&page);
+    }
+    pages.exec(&mut server.connection()).unwrap();
+}
+
+#[test]
+fn status_says_that_an_evicting_cache_grants_no_lease() {
+    let Some(nodes) = own_servers(1) else { return };
+    let urls = urls(&nodes);
+    let acquire = || call(&urls, &["acquire", "--resource", "job", "--ttl", "1h"]);
+    overfill(&nodes[0]);
+
+    acquire().assert(69, "evicting");
+    let address = nodes[0].public_address();
+    let refused =
+        format!("job is free, but Redis at {address} grants no lease: it is evicting keys");
+    assert_eq!(verdict(&urls, "job"), (0, refused));
+
+    let json = status(&urls, "job", &["--json"]).succeeded();
+    let json: serde_json::Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(json["verdict"], "free");
+    assert_eq!(
+        [&json["evicting"], &json["nodes"][0]["evicting"]],
+        [true; 2]
+    );
+
+    nodes[0].config_set("maxmemory", "1gb");
+    assert_eq!(verdict(&urls, "job"), (0, "job is free".to_owned()));
+    acquire().succeeded();
+}
+
+#[test]
+fn status_says_that_no_lease_is_granted_only_if_too_few_nodes_are_left() {
+    let Some(nodes) = own_servers(3) else { return };
+    let urls = urls(&nodes);
+
+    overfill(&nodes[0]);
+    let table = status(&urls, "job", &[]).succeeded();
+    assert_eq!(
+        table.matches("free, but evicting keys").count(),
+        1,
+        "{table}"
+    );
+    assert!(table.ends_with("job is free\n"), "{table}");
+
+    overfill(&nodes[1]);
+    let refused = "job is free, but no lease is granted: keys are being evicted at 2 of 3 nodes";
+    assert_eq!(verdict(&urls, "job"), (0, refused.to_owned()));
 }
 
 #[test]
