@@ -34,7 +34,7 @@ groups:
 
       # Calls that find their resource busy count on neither side.
       - record: redlock:failed_calls:total
-        expr: redlock_unreachable_total + redlock_queue_errors_total
+        expr: redlock_unreachable_total + redlock_evicting_total + redlock_queue_errors_total
 
       - record: redlock:successful_calls:total
         expr: >
@@ -52,7 +52,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls of {{ $labels.instance }} fail"
-          description: "If redlock_overloaded_total grows, the process makes more calls than Redis can take. Otherwise Redis may be away at times or refuse writes, or the user may lack a right. The log names the cause."
+          description: "If redlock_overloaded_total grows, the process makes more calls than Redis can take. If redlock_evicting_total grows, Redis is evicting keys. Otherwise Redis may be away at times or refuse writes, or the user may lack a right. The log names the cause."
 
       - alert: RedlockLeaseLost
         expr: >

@@ -87,6 +87,11 @@ fn work(stats: &Stats) -> String {
             stats.overloaded,
             "Calls that failed because there were more than the servers can take.",
         ),
+        (
+            "evicting",
+            stats.evicting,
+            "Calls that failed because the servers are evicting keys.",
+        ),
         ("renewed", stats.renewed, "Successful renewals."),
         (
             "renewals_failed",

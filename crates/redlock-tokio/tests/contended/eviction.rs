@@ -122,6 +122,28 @@ async fn full_cache_grants_no_lease_unless_that_is_allowed() {
 }
 
 #[tokio::test]
+async fn refusal_of_a_full_cache_counts_as_evicting_and_its_outage_as_unreachable() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = cache("allkeys-lru");
+    fill(&server, 32);
+    let manager = manager(&server, false);
+    let failures = || {
+        let stats = manager.stats();
+        (stats.evicting, stats.unreachable, stats.not_acquired)
+    };
+
+    assert_evicting(&manager.lock("payout").try_acquire().await.unwrap_err());
+    assert_evicting(&manager.lock("payout").acquire().await.unwrap_err());
+    assert_eq!(failures(), (2, 0, 2));
+
+    server.kill();
+    manager.lock("payout").acquire().await.unwrap_err();
+    assert_eq!(failures(), (2, 1, 3));
+}
+
+#[tokio::test]
 async fn renewal_and_release_go_on_near_the_limit() {
     if !may_own_servers() {
         return;

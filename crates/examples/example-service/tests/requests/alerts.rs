@@ -13,6 +13,8 @@ struct Traffic {
     /// Whether a request fails, and whether the service counts as unusable, this many seconds after [`BEGIN`].
     fails: fn(u64) -> bool,
     is_down: fn(u64) -> bool,
+    /// The counter of the requests that fail.
+    counter: &'static str,
 }
 
 impl Traffic {
@@ -21,6 +23,7 @@ impl Traffic {
             every,
             fails: is_down,
             is_down,
+            counter: "unreachable",
         }
     }
 
@@ -71,17 +74,23 @@ impl Traffic {
                 values.join(" ")
             )
         };
-        let unused = [
+        let mut unused = vec![
+            "unreachable",
+            "evicting",
             "queue_errors",
             "items_added",
             "items_claimed",
             "items_completed",
             "items_given_back",
         ];
+        unused.retain(|name| *name != self.counter);
         unused
+            .iter()
             .map(|name| line(&format!("redlock_{name}_total"), &|_| 0))
-            .concat()
-            + &line("redlock_unreachable_total", &|at| calls(at, true))
+            .collect::<String>()
+            + &line(&format!("redlock_{}_total", self.counter), &|at| {
+                calls(at, true)
+            })
             + &line("redlock_acquired_total", &|at| calls(at, false))
             + &line("redlock_usable", &|at| {
                 (!at.checked_sub(begin).is_some_and(self.is_down)).into()
@@ -109,6 +118,7 @@ fn outages_without_calls_fire_a_warning() {
         every: 5,
         fails: |_| false,
         is_down: |second| second % 90 < 30,
+        counter: "unreachable",
     };
     traffic.check(r#"alertname="RedlockFlapping""#, minutes(5, 20), true);
 }
@@ -119,8 +129,20 @@ fn rare_calls_that_all_fail_fire_although_the_probe_passes() {
         every: 90,
         fails: |_| true,
         is_down: |_| false,
+        counter: "unreachable",
     }
     .check(CALLS_FAIL, minutes(6, 20), true);
+}
+
+#[test]
+fn calls_that_an_evicting_cache_refuses_fire() {
+    Traffic {
+        every: 5,
+        fails: |_| true,
+        is_down: |_| false,
+        counter: "evicting",
+    }
+    .check(CALLS_FAIL, minutes(5, 20), true);
 }
 
 #[test]
@@ -129,6 +151,7 @@ fn share_of_the_failures_decides() {
         every: 1,
         fails,
         is_down: |_| false,
+        counter: "unreachable",
     };
     traffic(|second| second % 10 == 0).check(CALLS_FAIL, minutes(5, 20), true);
     traffic(|second| second % 50 == 0).check(CRITICAL, minutes(0, 20), false);

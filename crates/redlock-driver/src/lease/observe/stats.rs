@@ -3,9 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use redlock_core::{Error, Event, ExtendError, LossReason, MachineStats, ReleaseOutcome, Reply};
+use redlock_core::{
+    CauseKind, Error, Event, ExtendError, LossReason, MachineStats, NotAcquired, Outcome,
+    ReleaseOutcome, Reply,
+};
 
 use super::histogram::{Histogram, Stopwatch, Times};
+use super::oldest::OldestLease;
 use super::overload::is_overload;
 
 /// Counters of a manager, from its start. They are read one after the other, so they may not match
@@ -28,11 +32,15 @@ pub struct Stats {
     pub taken: u64,
     /// Calls that failed because too few nodes gave a usable reply:
     /// [`is_unreachable`](redlock_core::NotAcquired::is_unreachable) is true for their error. They
-    /// count as in [`taken`](Self::taken).
+    /// count as in [`taken`](Self::taken). Those in [`evicting`](Self::evicting) are left out.
     pub unreachable: u64,
     /// The part of [`unreachable`](Self::unreachable) that failed because this client has more
     /// calls than the servers can take.
     pub overloaded: u64,
+    /// Calls that failed because servers that reply are evicting keys, and so grant no lease: see
+    /// [`allow_eviction`](redlock_core::ConfigBuilder::allow_eviction). They count as in
+    /// [`taken`](Self::taken).
+    pub evicting: u64,
     /// Failed attempts after which another attempt was made.
     pub attempts_failed: u64,
     /// Successful calls of `extend`.
@@ -101,6 +109,7 @@ pub(crate) struct Counters {
     taken: AtomicU64,
     unreachable: AtomicU64,
     overloaded: AtomicU64,
+    evicting: AtomicU64,
     attempts_failed: AtomicU64,
     extended: AtomicU64,
     renewed: AtomicU64,
@@ -256,7 +265,14 @@ impl Counters {
                 if is_whole_call {
                     self.not_acquired.fetch_add(1, Ordering::Relaxed);
                 }
-                self.unreachable.fetch_add(1, Ordering::Relaxed);
+
+                let counter = if is_refused_for_eviction(failure) {
+                    &self.evicting
+                } else {
+                    &self.unreachable
+                };
+                counter.fetch_add(1, Ordering::Relaxed);
+
                 if is_overload(failure) {
                     self.overloaded.fetch_add(1, Ordering::Relaxed);
                 }
@@ -304,6 +320,7 @@ impl Counters {
             taken: read(&self.taken),
             unreachable: read(&self.unreachable),
             overloaded: read(&self.overloaded),
+            evicting: read(&self.evicting),
             attempts_failed: read(&self.attempts_failed),
             extended: read(&self.extended),
             renewed: read(&self.renewed),
@@ -329,4 +346,16 @@ impl Counters {
             queue_errors: read(&self.queues.errors),
         }
     }
+}
+
+/// Returns whether the servers that are evicting keys are enough to prevent a quorum.
+fn is_refused_for_eviction(failure: &NotAcquired) -> bool {
+    let is_evicting = |outcome: &Outcome| match outcome {
+        Outcome::Fault(fault) => fault.cause().kind() == CauseKind::Evicting,
+        _ => false,
+    };
+
+    let reports = failure.quorum.nodes.iter();
+    let others = reports.filter(|report| !is_evicting(&report.outcome));
+    others.count() < failure.quorum.required
 }
