@@ -64,6 +64,15 @@ groups:
           summary: "{{ $labels.instance }} has lost a lease or a claim"
           description: "Its work may be half done, or may have run at two places. The log names the resource."
 
+      # Set the limit above your longest work. A process that is a leader holds its lease for good, so leave it out.
+      - alert: RedlockLeaseHeldLong
+        expr: redlock_oldest_lease_seconds > 300
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has held a lease for {{ $value | humanizeDuration }}"
+          description: "Its work may hang, and keeps the resource locked. redlock_oldest_lease_info names the resource."
+
       - alert: RedlockPrimaryChanged
         expr: count without (primary, exported_primary) (count_over_time(redlock_node_primary_info[5m])) > 1
         labels:

@@ -195,7 +195,7 @@ impl Manager {
         wait(|| self.shared.manager.probe(resource))
     }
 
-    /// Counters of all operations so far.
+    /// Returns the counters of all operations so far, and the oldest lease that is held.
     #[must_use]
     pub fn stats(&self) -> Stats {
         self.shared.manager.stats()

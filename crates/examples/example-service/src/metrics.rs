@@ -1,14 +1,18 @@
 //! `GET /metrics`: the states of the nodes, and the counters and times of the manager, in the text format of Prometheus.
 
+use std::time::Duration;
+
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
-use redlock_tokio::{Health, Histogram, Manager, NodeState, Stats};
+use redlock_tokio::{Health, Histogram, Manager, NodeState, Stats, printable};
 
 use crate::health::probe;
 
 pub(crate) async fn metrics(State(manager): State<Manager>) -> impl IntoResponse {
-    let text = nodes(&probe(&manager).await) + &work(&manager.stats());
+    let health = probe(&manager).await;
+    let stats = manager.stats();
+    let text = [nodes(&health), work(&stats), oldest_lease(&stats)].concat();
     ([(CONTENT_TYPE, "text/plain; version=0.0.4")], text)
 }
 
@@ -165,6 +169,30 @@ fn work(stats: &Stats) -> String {
         &stats.held,
         "How long callers have held leases.",
     )
+}
+
+fn oldest_lease(stats: &Stats) -> String {
+    let age = stats.oldest_lease.map_or(Duration::ZERO, |it| it.age());
+    let mut text = header(
+        "oldest_lease_seconds",
+        "gauge",
+        "For how long the oldest lease has been held.",
+    );
+    text += &format!("redlock_oldest_lease_seconds {}\n", age.as_secs_f64());
+
+    text += &header(
+        "oldest_lease_info",
+        "gauge",
+        "The resource of the oldest lease, if that has been held for 10 s.",
+    );
+    // A young lease is not named, because each different resource would begin a new series.
+    if let Some(lease) = stats.oldest_lease
+        && age >= Duration::from_secs(10)
+    {
+        let resource = label("resource", &printable(lease.resource()));
+        text += &format!("redlock_oldest_lease_info{{{resource}}} 1\n");
+    }
+    text
 }
 
 fn histogram(name: &str, times: &Histogram, help: &str) -> String {

@@ -22,9 +22,10 @@ struct Closing(Tokio, Arc<Mutex<Option<Manager<Self>>>>);
 
 impl Runtime for Closing {
     fn now(&self) -> Instant {
+        // `stats` reads this clock too.
         let manager = self
             .1
-            .lock()
+            .try_lock()
             .ok()
             .and_then(|mut it| it.take_if(|manager| manager.stats().running == 2));
         if let Some(manager) = manager {

@@ -1,5 +1,6 @@
 //! How long callers have waited and held, in `stats()`.
 
+use std::future::pending;
 use std::time::Duration;
 
 use redlock_tokio::{Config, Locks, Manager, MemoryServer, Tokio};
@@ -73,4 +74,69 @@ async fn call_for_several_resources_counts_once() {
         (ms(2_000)..ms(2_100)).contains(&stats.waited.sum()),
         "{stats:?}"
     );
+}
+
+fn oldest(manager: &Manager) -> Option<(String, Duration)> {
+    let lease = manager.stats().oldest_lease?;
+    Some((lease.resource().to_owned(), lease.age()))
+}
+
+#[tokio::test(start_paused = true)]
+async fn work_that_hangs_shows_as_the_oldest_lease() {
+    let manager = Manager::single(MemoryServer::new(Tokio::default()), Config::default()).unwrap();
+    assert_eq!(oldest(&manager), None);
+
+    let lock = manager.lock("hangs");
+    let hanging = tokio::spawn(async move { lock.run(async |_| pending::<()>().await).await });
+    sleep(ms(90_000)).await;
+    let younger = manager.lock("younger").acquire().await.unwrap();
+    sleep(ms(5_000)).await;
+    assert_eq!(oldest(&manager), Some(("hangs".to_owned(), ms(95_000))));
+
+    hanging.abort();
+    hanging.await.unwrap_err();
+    assert_eq!(oldest(&manager), Some(("younger".to_owned(), ms(5_000))));
+
+    younger.release().await.unwrap();
+    assert_eq!(oldest(&manager), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn oldest_lease_counts_neither_a_wait_nor_a_lost_lease() {
+    let server = MemoryServer::new(Tokio::default());
+    let manager = Manager::single(&server, Config::default()).unwrap();
+    server.set("r", "another client", Some(ms(20_000)));
+
+    let lock = manager.lock("r");
+    let (lease, ()) = tokio::join!(lock.acquire_within(ms(60_000)), async {
+        sleep(ms(10_000)).await;
+        assert_eq!(oldest(&manager), None);
+    });
+    sleep(ms(700)).await;
+    assert_eq!(oldest(&manager), Some(("r".to_owned(), ms(700))));
+
+    let lease = lease.unwrap();
+    server.remove("r");
+    lease.lost().await;
+    assert_eq!(oldest(&manager), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn oldest_lease_may_be_a_part_of_a_call_and_have_a_long_name() {
+    let manager = Manager::single(MemoryServer::new(Tokio::default()), Config::default()).unwrap();
+    let any = manager.lock_any(["€".repeat(100)]);
+    let _lease = any.acquire().await.unwrap();
+    sleep(ms(300)).await;
+
+    assert_eq!(oldest(&manager), Some(("€".repeat(85), ms(300))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn stats_are_copied_and_stay_equal_while_a_lease_only_ages() {
+    let manager = Manager::single(MemoryServer::new(Tokio::default()), Config::default()).unwrap();
+    let _lease = manager.lock("r").acquire().await.unwrap();
+    let before = manager.stats();
+    sleep(ms(1_000)).await;
+
+    assert_eq!([manager.stats(); 2], [before; 2]);
 }

@@ -186,3 +186,27 @@ fn node_is_named_with_and_without_a_label_of_the_target() {
     }
     run(&["test", "rules", "/dev/stdin"], &test);
 }
+
+#[test]
+fn lease_that_is_held_for_over_five_minutes_fires_until_it_ends() {
+    let test = format!(
+        "rule_files: ['{RULES}']
+tests:
+- interval: 1m
+  input_series:
+  - {{series: 'redlock_oldest_lease_seconds{{instance=\"hangs\"}}', values: '0+60x6 0'}}
+  - {{series: 'redlock_oldest_lease_seconds{{instance=\"busy\"}}', values: '59x7'}}
+  alert_rule_test:
+  - {{eval_time: 5m, alertname: RedlockLeaseHeldLong, exp_alerts: []}}
+  - eval_time: 6m
+    alertname: RedlockLeaseHeldLong
+    exp_alerts:
+    - exp_labels: {{severity: warning, instance: hangs}}
+      exp_annotations:
+        summary: hangs has held a lease for 6m 0s
+        description: Its work may hang, and keeps the resource locked. redlock_oldest_lease_info names the resource.
+  - {{eval_time: 7m, alertname: RedlockLeaseHeldLong, exp_alerts: []}}
+"
+    );
+    run(&["test", "rules", "/dev/stdin"], &test);
+}

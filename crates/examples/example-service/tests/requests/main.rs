@@ -155,6 +155,27 @@ fn metrics_can_be_parsed() {
 }
 
 #[test]
+fn handler_that_hangs_shows_in_the_metrics() {
+    let Some(nodes) = own_servers(1) else { return };
+    // Keeps the job's lease out of the metrics.
+    nodes[0].set_px(JOB_KEY, "another client", HANG_LIMIT * 4);
+    let service = Service::start(&nodes[0].url(), &Log::new());
+    let age = || service.metric("redlock_oldest_lease_seconds");
+    assert_eq!(age(), 0.0);
+
+    let blocker = database::Blocker::start("TRIGGER slow BEFORE UPDATE ON orders");
+    let _request = service.send("POST /orders/42/ship");
+    wait_until("the lease is old", HANG_LIMIT, || age() >= 10.0);
+    let name = format!("redlock_oldest_lease_info{{resource=\"{}\"}}", key_of(42));
+    assert_eq!(service.metric(&name), 1.0);
+    prometheus::check_metrics(&service.request("GET /metrics").body);
+
+    drop(blocker);
+    wait_until("the lease has ended", HANG_LIMIT, || age() == 0.0);
+    assert!(!service.request("GET /metrics").body.contains(&name));
+}
+
+#[test]
 fn name_of_a_node_is_escaped_in_metrics() {
     let service = Service::start("redis+unix:///no/such/a%22b%5Cc", &Log::new());
     prometheus::check_metrics(&service.request("GET /metrics").body);

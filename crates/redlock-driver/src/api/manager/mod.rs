@@ -215,13 +215,13 @@ impl<R: Runtime> Manager<R> {
         HolderWatch::new(self.holder_reader(resource.into()))
     }
 
-    /// Counters of all operations so far.
+    /// Returns the counters of all operations so far, and the oldest lease that is held. To find
+    /// that, it looks at each running lease.
     #[must_use]
     pub fn stats(&self) -> Stats {
-        self.inner
-            .context
-            .counters
-            .snapshot(self.inner.context.leases.count())
+        let context = &self.inner.context;
+        let running = context.leases.count();
+        context.counters.snapshot(running, context.oldest_lease())
     }
 
     /// Calls `listener` with the resource and each [`Event`] of this manager's leases, such as a

@@ -124,6 +124,10 @@ impl Stopwatch {
         self.since.is_some()
     }
 
+    pub(crate) const fn since(self) -> Option<Instant> {
+        self.since
+    }
+
     pub(crate) fn elapsed(self, now: Instant) -> Duration {
         self.since
             .map_or(Duration::ZERO, |since| now.saturating_since(since))

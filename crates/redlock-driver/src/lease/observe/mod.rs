@@ -5,6 +5,7 @@ pub(crate) mod histogram;
 pub(crate) mod lag;
 pub(crate) mod log;
 pub(crate) mod logged_causes;
+pub(crate) mod oldest;
 pub(super) mod overload;
 pub(crate) mod refusals;
 pub(crate) mod reporter;

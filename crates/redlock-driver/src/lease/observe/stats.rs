@@ -76,6 +76,10 @@ pub struct Stats {
     pub fencing_disagreements: u64,
     /// Leases and clean-ups in progress.
     pub running: u64,
+    /// The lease that has been held for the longest time, among those that are still held. Work that
+    /// hangs shows only here, because its lease is renewed until
+    /// [`max_hold`](redlock_core::ConfigBuilder::max_hold).
+    pub oldest_lease: Option<OldestLease>,
     /// How long calls took that returned a lease or [`NotAcquired`](redlock_core::NotAcquired),
     /// with their time behind other callers. A call of `lock_any` counts once, and one of `Locks`
     /// once at the manager of its first lock.
@@ -312,7 +316,7 @@ impl Counters {
     }
 
     /// Reads all counters. `running` is the number of leases and clean-ups in progress.
-    pub(crate) fn snapshot(&self, running: usize) -> Stats {
+    pub(crate) fn snapshot(&self, running: usize, oldest_lease: Option<OldestLease>) -> Stats {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Stats {
             acquired: read(&self.acquired),
@@ -336,6 +340,7 @@ impl Counters {
             forgotten_cleanups: read(&self.forgotten_cleanups),
             fencing_disagreements: read(&self.fencing_disagreements),
             running: running as u64,
+            oldest_lease,
             waited: self.times.waited.snapshot(),
             held: self.times.held.snapshot(),
             items_added: read(&self.queues.added),
