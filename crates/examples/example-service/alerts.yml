@@ -32,6 +32,17 @@ groups:
           summary: "{{ or $labels.exported_node $labels.node }} grants no leases to {{ $labels.instance }}"
           description: "The other nodes still do. /health and redlock_node_down_info name the cause."
 
+      # After a failover or a restart, a replica may need minutes to load its copy. A server that has never had a replica
+      # needs no protection against a failover, and so does not count as unprotected.
+      - alert: RedlockProtectionOff
+        expr: redlock_node_unprotected == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.hazard }} protection of {{ or $labels.exported_node $labels.node }} is off for {{ $labels.instance }}"
+          description: "Locking goes on, and that failure can give a second holder. The log and redlock check name the cause."
+
       # Calls that find their resource busy count on neither side.
       - record: redlock:failed_calls:total
         expr: redlock_unreachable_total + redlock_evicting_total + redlock_queue_errors_total

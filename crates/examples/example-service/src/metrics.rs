@@ -5,14 +5,20 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
-use redlock_tokio::{Health, Histogram, Manager, NodeState, Stats, printable};
+use redlock_tokio::{Health, Histogram, Manager, NodeState, Protection, Stats, printable};
 
 use crate::health::probe;
 
 pub(crate) async fn metrics(State(manager): State<Manager>) -> impl IntoResponse {
     let health = probe(&manager).await;
     let stats = manager.stats();
-    let text = [nodes(&health), work(&stats), oldest_lease(&stats)].concat();
+    let text = [
+        nodes(&health),
+        protections(&health),
+        work(&stats),
+        oldest_lease(&stats),
+    ]
+    .concat();
     ([(CONTENT_TYPE, "text/plain; version=0.0.4")], text)
 }
 
@@ -66,6 +72,36 @@ fn nodes(health: &Health) -> String {
         }
     }
     [usable, states, outages, reasons, primaries].concat()
+}
+
+fn protections(health: &Health) -> String {
+    let mut states = header(
+        "node_protection",
+        "gauge",
+        "Whether the protection of a node against a hazard is in this state.",
+    );
+    // An alert cannot rely on the label `state`, which Prometheus renames if the target has one too.
+    let mut unprotected = header(
+        "node_unprotected",
+        "gauge",
+        "Whether a hazard can give a second holder at a node.",
+    );
+
+    for node in health.nodes() {
+        for (hazard, protection) in node.protections().iter() {
+            let labels = [label("node", node.name()), label("hazard", hazard.name())].join(",");
+            for state in ["unknown", "in-force", "not-needed", "off"] {
+                let is_current = u8::from(state == protection.name());
+                states += &format!(
+                    "redlock_node_protection{{{labels},state=\"{state}\"}} {is_current}\n"
+                );
+            }
+
+            let is_off = u8::from(matches!(protection, Protection::Off(_)));
+            unprotected += &format!("redlock_node_unprotected{{{labels}}} {is_off}\n");
+        }
+    }
+    states + &unprotected
 }
 
 fn work(stats: &Stats) -> String {

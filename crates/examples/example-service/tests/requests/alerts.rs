@@ -92,6 +92,10 @@ impl Traffic {
                 calls(at, true)
             })
             + &line("redlock_acquired_total", &|at| calls(at, false))
+            + &line(
+                r#"redlock_node_unprotected{node="a",hazard="failover"}"#,
+                &|at| at.checked_sub(begin).is_some_and(self.is_down).into(),
+            )
             + &line("redlock_usable", &|at| {
                 (!at.checked_sub(begin).is_some_and(self.is_down)).into()
             })
@@ -162,6 +166,14 @@ fn one_failover_fires_no_critical_alert_with_any_traffic() {
     for every in [1, 90] {
         Traffic::with_outages(every, |second| second < 45).check(CRITICAL, minutes(0, 20), false);
     }
+}
+
+#[test]
+fn protection_fires_only_if_it_stays_off() {
+    const OFF: &str = r#"alertname="RedlockProtectionOff""#;
+
+    Traffic::with_outages(5, |second| second < 59).check(OFF, minutes(0, 20), false);
+    Traffic::with_outages(5, |_| true).check(OFF, minutes(12, 20), true);
 }
 
 #[test]

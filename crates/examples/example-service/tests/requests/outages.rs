@@ -1,7 +1,8 @@
 //! `/health` and the alerts while Redis is stopped, frozen, full, failed over and started again.
 //!
 //! Prometheus is told that scrapes are 35 s apart. So an alert that waits for one minute fires at the third scrape, one
-//! that waits for two at the fifth, and one that looks back for five minutes ends after eight.
+//! that waits for two at the fifth, and one that waits for ten at the nineteenth. One that looks back for
+//! five minutes ends after eight.
 //!
 //! These tests run alone, because `/health` must be right within a second, and each probe has 500 ms.
 
@@ -186,6 +187,13 @@ fn serial_planned_failover_under_requests_fires_no_critical_alert() {
         &[&format!("(primary {new}): connected")],
     );
     scrapes.take(&service, 8, &["RedlockPrimaryChanged"]);
+    // The scrapes stand for minutes, in which the replicas follow the new primary.
+    wait_until("the node is protected", HANG_LIMIT, || {
+        let metrics = service.request("GET /metrics").body;
+        let is_off =
+            |line: &str| line.starts_with("redlock_node_unprotected") && line.ends_with(" 1");
+        !metrics.lines().any(is_off)
+    });
     scrapes.take(&service, 20, &[]);
     scrapes.check_alerts();
 }
@@ -229,6 +237,47 @@ fn serial_primary_is_killed_and_failed_over() {
         200,
         &[&(primary(new) + "connected")],
     );
+    scrapes.take(&service, 2, &[]);
+    scrapes.check_alerts();
+}
+
+#[test]
+fn serial_server_needs_no_replica_until_it_has_had_one() {
+    if !may_own_servers() {
+        return;
+    }
+    let [primary, replica] = [(); 2].map(|()| Server::builder().direct().start());
+    let (service, mut scrapes) = start(&primary.url(), &Log::new());
+    let is_in_state = |hazard: &str, state: &str| {
+        let node = primary.public_address();
+        let labels = format!(r#"node="{node}",hazard="{hazard}",state="{state}""#);
+        service.metric(&format!("redlock_node_protection{{{labels}}}")) == 1.0
+    };
+    let ship_until_failover_is = |state| {
+        wait_until(state, HANG_LIMIT, || {
+            service.ship(1);
+            is_in_state("failover", state)
+        });
+    };
+
+    assert!(is_in_state("restart", "in-force"));
+    assert!(is_in_state("failover", "not-needed"));
+    assert!(is_in_state("eviction", "not-needed"));
+    scrapes.take(&service, 20, &[]);
+
+    replica.follow(&primary);
+    ship_until_failover_is("in-force");
+    scrapes.take(&service, 2, &[]);
+
+    replica.kill();
+    ship_until_failover_is("off");
+    check_metrics(&service.request("GET /metrics").body);
+    scrapes.take(&service, 18, &[]);
+    scrapes.take(&service, 2, &["RedlockProtectionOff"]);
+
+    replica.restart();
+    replica.follow(&primary);
+    ship_until_failover_is("in-force");
     scrapes.take(&service, 2, &[]);
     scrapes.check_alerts();
 }
