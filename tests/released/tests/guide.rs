@@ -30,7 +30,7 @@ mod readme {
     listings!("README": 0);
 }
 
-hello!("docs/guide/1-first-lock": plain = 1, short_ttl = 2, renewed = 3);
+hello!("docs/guide/1-first-lock": plain = 1, short_ttl = 2, not_renewed = 4);
 
 hello!("docs/guide/2-holding-a-lease":
     acquired = 0,
@@ -90,4 +90,8 @@ mod outage {
 
 mod settings {
     listings!("docs/reference/settings": 0);
+}
+
+mod semaphore {
+    listings!("docs/reference/several-resources": 0);
 }
