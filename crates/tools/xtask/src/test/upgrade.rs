@@ -22,6 +22,9 @@ const MANIFEST: &str = r#"[package]
 name = "clients"
 edition.workspace = true
 
+# Without this table, cargo warns that the lints of the workspace are not inherited.
+[lints]
+
 [dependencies]
 redlock-claims.workspace = true
 redlock-tokio.workspace = true
