@@ -1,4 +1,4 @@
-//! The plots of `docs/internals/benchmarks.md`.
+//! Plots of the results, such as that in `docs/internals/benchmarks.md`.
 
 pub(crate) mod cycles;
 pub(crate) mod fleet;
