@@ -11,7 +11,7 @@ x-redis: &redis
   image: redis:8.12
   restart: unless-stopped
   # By default, clients protect their leases against a restart and against eviction. These settings also cover most
-  # cases in which that does not work: see "Limits of the guard" and "Eviction" in docs/operations.md. They are for a
+  # cases in which that does not work: see "Restarts" and "Eviction" in docs/operations.md. They are for a
   # new server. One that already has data would start empty with them, and that page has the steps for it.
   #
   # --appendonly yes          A restarted server keeps its locks, also those that no holder sets again: the lock of a

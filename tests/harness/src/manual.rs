@@ -89,6 +89,11 @@ fn maintenance() -> &'static str {
     &PAGE
 }
 
+fn rare_setups() -> &'static str {
+    static PAGE: LazyLock<String> = LazyLock::new(|| read("operations/rare-setups.md"));
+    &PAGE
+}
+
 /// Reads a page at run time, so that an edit does not rebuild all tests.
 fn read(page: &str) -> String {
     const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
@@ -109,12 +114,13 @@ pub fn acl_rules(start: &str) -> &'static str {
         .expect(start)
 }
 
-/// Returns the text below a heading of `docs/operations.md` or `docs/operations/maintenance.md`, up to the next heading.
+/// Returns the text below a heading of `docs/operations.md`, `docs/operations/maintenance.md` or
+/// `docs/operations/rare-setups.md`, up to the next heading.
 ///
 /// # Panics
 /// If there is no such heading.
 pub fn section(heading: &str) -> &'static str {
-    let (_, rest) = [operations(), maintenance()]
+    let (_, rest) = [operations(), maintenance(), rare_setups()]
         .iter()
         .find_map(|page| page.split_once(&format!("# {heading}\n")))
         .expect(heading);
@@ -153,7 +159,8 @@ pub fn steps<const N: usize>(heading: &str) -> [&'static str; N] {
 /// If the user is not documented.
 pub fn user_line(user: &str) -> String {
     let start = format!("ACL SETUSER {user} on >PASSWORD ~lock:* ");
-    let command = operations().lines().find(|line| line.starts_with(&start));
+    let mut lines = operations().lines().chain(rare_setups().lines());
+    let command = lines.find(|line| line.starts_with(&start));
     command.expect(user).replace("ACL SETUSER", "user")
 }
 

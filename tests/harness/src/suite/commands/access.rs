@@ -1,4 +1,4 @@
-//! The rights that `docs/operations.md` names are sufficient, and each of them is needed.
+//! The rights that the manual names are sufficient, and each of them is needed.
 
 use std::assert_matches;
 use std::collections::BTreeMap;

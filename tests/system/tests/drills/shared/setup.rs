@@ -157,7 +157,7 @@ fn steps_for_a_disabled_default_user_keep_transactions() {
     let server = start("app", DEFAULT_OFF);
     let neighbour = Neighbour::start("app", &[&server]);
 
-    run::<()>(&server, block("If the user default is restricted"));
+    run::<()>(&server, block("A restricted user default"));
     save_users(&server);
 
     assert!(!is_reported(&server));
@@ -170,7 +170,7 @@ fn line_for_a_disabled_default_user_keeps_transactions() {
     if !may_own_servers() {
         return;
     }
-    let mut blocks = code_blocks(section("If the user default is restricted"));
+    let mut blocks = code_blocks(section("A restricted user default"));
     let (_, line) = blocks.nth(1).unwrap();
     let server = start("app", &DEFAULT_OFF.replace("user default off\n", line));
     let neighbour = Neighbour::start("app", &[&server]);
