@@ -186,7 +186,7 @@ impl Outcome {
             (&self.fencing, "fencing"),
             (&self.waking, "wake-ups"),
             (&self.check, "`redlock check`"),
-            (&self.restart_guard, "restart guard"),
+            (&self.restart_guard, "long guard"),
         ];
         let missing: Vec<_> = parts
             .iter()
