@@ -45,8 +45,8 @@
 //!
 //! # What is guaranteed, and what is not
 //!
-//! Until [`Lease::valid_for`] is over, no other client of the same nodes holds the lease, if the
-//! nodes keep their data and all clocks run equally fast to within the drift factor. A process that
+//! Until [`Lease::valid_for`] is over, no other client of the same nodes holds the lease, under the
+//! assumptions in `docs/guide/7-guarantees.md`, such as clocks that run steadily. A process that
 //! was paused does not know that. If two holders would do harm, let the protected resource check
 //! [`Lease::fencing_token`].
 //!

@@ -43,8 +43,9 @@
 //!
 //! # What is guaranteed, and what is not
 //!
-//! While a lease is valid, no other client of the same nodes holds it. That needs nodes that keep
-//! their data, and clocks whose rates differ by at most the drift factor, 1 % by default.
+//! While a lease is valid, no other client of the same nodes holds it. That needs clocks whose
+//! rates differ by at most the drift factor, 1 % by default. The default settings cover most
+//! restarts, failovers and full caches. `docs/guide/7-guarantees.md` lists the exceptions.
 //!
 //! A lease does not stop a write that comes too late. A paused process can resume after its lease
 //! has expired, and a request can still be under way when its lease ends. If that would do harm,
@@ -159,8 +160,8 @@ pub type Lock = redlock_driver::Lock<Tokio>;
 
 /// A lock that is held for a limited time, and is released when it is dropped.
 ///
-/// While a lease is valid, no other client of the same nodes holds its resource, provided that the
-/// nodes keep their data and all clocks run equally fast to within the drift factor. A process can
+/// While a lease is valid, no other client of the same nodes holds its resource, under the
+/// assumptions in `docs/guide/7-guarantees.md`, such as clocks that run steadily. A process can
 /// be paused beyond the end of its lease without noticing. If two holders would do harm, let the
 /// protected resource check the [`fencing_token`](crate::Lease::fencing_token).
 ///
