@@ -2,6 +2,7 @@
 
 mod broken_connections;
 mod changed_password;
+mod defaults;
 mod expiry;
 mod frozen;
 mod killed;
