@@ -1,5 +1,7 @@
 //! A server in memory restarts under a holder with the default settings.
 
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use std::assert_matches;
 use std::time::Duration;
 
@@ -60,9 +62,9 @@ async fn guard_begins_at_the_end_of_an_outage() {
         MemoryServer::lose_requests,
         |server, hangs| {
             if hangs {
-                server.hang()
+                server.hang();
             } else {
-                server.resume()
+                server.resume();
             }
         },
     ];
