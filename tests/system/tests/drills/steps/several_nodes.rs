@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use redlock_tests::harness::{Relay, Server};
+use redlock_tests::harness::{HANG_LIMIT, Relay, Server, wait_until};
 use redlock_tokio::{ConfigBuilder, Manager};
 
 use super::one_redis::{move_name, replicate, url};
@@ -19,6 +19,7 @@ pub(crate) fn replace_a_client() {
 
 pub(crate) fn restart_a_server() {
     let (nodes, load) = start(&Access::plain(), form::config());
+    wait_for_repair(&load, nodes.each_ref());
     take_down(&load, &nodes[0], Duration::ZERO);
     load.finish(|| keys_of(&nodes));
 }
@@ -34,6 +35,7 @@ pub(crate) fn rolling_maintenance() {
     let (config, ttl) = form::config_with_short_ttl();
     let (nodes, load) = start(&Access::plain(), config);
     for (number, node) in nodes.iter().enumerate() {
+        wait_for_repair(&load, nodes.each_ref());
         take_down(
             &load,
             node,
@@ -78,8 +80,24 @@ pub(crate) fn move_a_name() {
     });
     thread::sleep(HOLD);
     // Without another node, clients need the new server.
+    wait_for_repair(&load, [&new, &second, &third]);
     take_down(&load, &second, Duration::ZERO);
     load.finish(|| keys_of([&new, &second, &third]));
+}
+
+/// Waits until the leader can do without any one node. A repaired node counts only once the others have
+/// granted a renewal. An operator waits one ttl for that.
+fn wait_for_repair(load: &Load, nodes: [&Server; 3]) {
+    let leader_at = |node: &Server| node.get(&node.keys_matching("*leader").pop()?);
+    let is_at_all_nodes = || {
+        let [first, second, third] = nodes.map(leader_at);
+        first.is_some() && first == second && first == third
+    };
+
+    // Each step ends with a renewal.
+    load.step("the leader has all nodes", || {
+        wait_until("its key is repaired", HANG_LIMIT, is_at_all_nodes);
+    });
 }
 
 fn take_down(load: &Load, node: &Server, time: Duration) {
