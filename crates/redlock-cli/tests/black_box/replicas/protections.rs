@@ -63,6 +63,11 @@ fn health_follows_the_only_replica(kind: Kind) {
         deployment.replica().kill();
         lock_until(&manager, |it| *it == Off(OffReason::NoReplica)).await;
         check(&url).assert(1, "has had a replica, and none is online");
+
+        // Cron would send a mail at each run.
+        let line = format!("run --resource {} -- true", resource("job"));
+        let job = Finished::of(&mut program(&url, &line));
+        assert_eq!((job.code, job.stderr.as_str()), (0, ""));
     });
 }
 

@@ -13,6 +13,8 @@ pub(crate) struct ProtectionReview {
     short_guard: Protection,
     run_id: Option<Box<str>>,
     replication: Replicated,
+    /// Whether the last list has a replica that is online.
+    has_online_replica: bool,
     /// The states of the last review.
     last: Protections,
 }
@@ -43,6 +45,7 @@ impl ProtectionReview {
             short_guard: Protection::Unknown,
             run_id: None,
             replication: Replicated::Unknown,
+            has_online_replica: false,
             last: Protections::default(),
         }
     }
@@ -76,8 +79,9 @@ impl ProtectionReview {
             return reply.wait != Support::NotAsked || reply.info == Support::Closes;
         };
 
-        let has_online = list.online.iter().any(|it| !it.is_backup());
-        let has_replica = has_online || list.count_syncing() > 0 || list.in_cluster > 0;
+        self.has_online_replica = list.online.iter().any(|it| !it.is_backup());
+        let has_replica =
+            self.has_online_replica || list.count_syncing() > 0 || list.in_cluster > 0;
         let has_had_replica = match &reply.lineage {
             Some(lineage) => lineage.has_backlog(),
             None => self.replication == Replicated::Yes,
@@ -131,6 +135,10 @@ impl ProtectionReview {
             _ if lacks_wait => Protection::Off(OffReason::NoWait),
             Confirmation::Without(addresses) => {
                 Protection::Off(OffReason::ReplicasLeftOut(addresses))
+            }
+            // In a cluster, writes wait for a missing replica until it is known to be down.
+            Confirmation::Enough if !self.has_online_replica => {
+                self.last.against(Hazard::Failover).clone()
             }
             // The server may yet refuse the first `WAIT`.
             Confirmation::Enough if server.wait == Support::NotAsked => Protection::Unknown,
