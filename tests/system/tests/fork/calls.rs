@@ -11,8 +11,8 @@ use redlock_tokio::Tokio;
 
 use crate::process::{alone, in_child, in_silent_child};
 use crate::support::{
-    Executor, Relayed, TTL, acquire, assert_works, config, current_thread, multi_thread, on_etcd,
-    on_own_connection, on_redis, redis_relay,
+    Executor, Relayed, TTL, acquire, assert_works, current_thread, multi_thread, on_etcd,
+    on_own_connection, on_redis, redis_relay, silent_config, silent_on_redis,
 };
 
 const NO_RUNTIME: Option<Error> = Some(Error::NoRuntime);
@@ -61,12 +61,12 @@ fn fail_on_tokio_with_one_thread() {
 
 #[test]
 fn fail_on_tokio_with_several_threads() {
-    alone(|| calls_fail(&multi_thread(), multi_thread, on_redis::<Tokio>()));
+    alone(|| calls_fail(&multi_thread(), multi_thread, silent_on_redis::<Tokio>()));
 }
 
 #[test]
 fn fail_on_smol() {
-    alone(|| calls_fail(&Smol::default(), Smol::default, on_redis::<Smol>()));
+    alone(|| calls_fail(&Smol::default(), Smol::default, silent_on_redis::<Smol>()));
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn fail_on_async_std() {
         calls_fail(
             &AsyncStd::default(),
             AsyncStd::default,
-            on_redis::<AsyncStd>(),
+            silent_on_redis::<AsyncStd>(),
         );
     });
 }
@@ -103,7 +103,8 @@ fn fail_on_a_connection_of_the_user() {
 fn fail_in_a_blocking_program() {
     alone(|| {
         let relay = redis_relay();
-        let new_manager = || redlock_blocking::Manager::single(relay.url(), config()).unwrap();
+        let new_manager =
+            || redlock_blocking::Manager::single(relay.url(), silent_config()).unwrap();
         let manager = new_manager();
         let leases = [(); 2].map(|()| manager.lock(unique("fork")).acquire().unwrap());
         let (_manager, leases) = in_silent_child(
@@ -131,7 +132,7 @@ fn fail_in_a_blocking_program() {
 #[test]
 fn fail_on_a_queue() {
     alone(|| {
-        let (parent, (manager, relay)) = (multi_thread(), on_redis::<Tokio>());
+        let (parent, (manager, relay)) = (multi_thread(), silent_on_redis::<Tokio>());
         let queue = Claims::new(&manager, unique("fork")).unwrap();
         let claims = ["a", "b"].map(|id| {
             parent.run(queue.add(id, "")).unwrap();

@@ -54,6 +54,13 @@ pub(crate) fn config() -> Config {
         .unwrap()
 }
 
+/// Returns settings for a parent whose runtime goes on beside the child. With the restart guard, it
+/// would read its keys twice a second, which looks like a write of the child.
+pub(crate) fn silent_config() -> Config {
+    let settings = config().to_builder();
+    settings.restart_guard(Duration::ZERO).build().unwrap()
+}
+
 pub(crate) fn redis_relay() -> Relay {
     Relay::start(shared_primaries(1)[0].address())
 }
@@ -64,6 +71,14 @@ pub(crate) type Relayed<R> = (Manager<R>, Relay);
 pub(crate) fn on_redis<R: Connect + Default>() -> Relayed<R> {
     let relay = redis_relay();
     (Manager::single(relay.url(), config()).unwrap(), relay)
+}
+
+pub(crate) fn silent_on_redis<R: Connect + Default>() -> Relayed<R> {
+    let relay = redis_relay();
+    (
+        Manager::single(relay.url(), silent_config()).unwrap(),
+        relay,
+    )
 }
 
 pub(crate) fn on_etcd(servers: &EtcdCluster) -> Relayed<Tokio> {
