@@ -1,9 +1,11 @@
 //! Injects the faults. Each is a single failure after which the README promises one holder.
 
 use std::thread;
+use std::time::Duration;
 
 use redis::cmd;
-use redlock_tests::harness::Random;
+use redlock_tests::harness::{Random, Server};
+use redlock_tokio::Config;
 
 use crate::cache;
 use crate::deployments::Deployment;
@@ -12,7 +14,10 @@ use crate::waiting::random_millis;
 /// Something that happens to one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fault {
-    CrashAndRestart,
+    /// The snapshot has the keys of current and earlier holders.
+    CrashWithRecentSnapshot,
+    /// The snapshot is older than the TTL, so all its locks have expired.
+    CrashWithOldSnapshot,
     CleanRestart,
     CrashAndFailover,
     PlannedFailover,
@@ -22,8 +27,9 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 7] = [
-        Self::CrashAndRestart,
+    pub(crate) const ALL: [Self; 8] = [
+        Self::CrashWithRecentSnapshot,
+        Self::CrashWithOldSnapshot,
         Self::CleanRestart,
         Self::CrashAndFailover,
         Self::PlannedFailover,
@@ -35,7 +41,8 @@ impl Fault {
     /// Returns its name in the report.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::CrashAndRestart => "crash, restart from an older snapshot",
+            Self::CrashWithRecentSnapshot => "crash, restart from a recent snapshot",
+            Self::CrashWithOldSnapshot => "crash, restart from an old snapshot",
             Self::CleanRestart => "clean restart",
             Self::CrashAndFailover => "crash, failover",
             Self::PlannedFailover => "planned failover",
@@ -56,13 +63,13 @@ impl Fault {
         let replica = *random.one_of(&deployment.replicas());
 
         match self {
-            Self::CrashAndRestart => {
-                cmd("SAVE").exec(&mut primary.connection()).unwrap();
-                thread::sleep(random_millis(random, 500..5_000));
-
-                primary.kill();
-                thread::sleep(random_millis(random, 0..2_000));
-                primary.restart();
+            Self::CrashWithRecentSnapshot => {
+                let age = random_millis(random, 500..5_000);
+                crash_and_restart(primary, age, random);
+            }
+            Self::CrashWithOldSnapshot => {
+                let age = Config::default().ttl().as_duration();
+                crash_and_restart(primary, age, random);
             }
             Self::CleanRestart => {
                 primary.shut_down();
@@ -88,4 +95,14 @@ impl Fault {
             }
         }
     }
+}
+
+/// Takes a snapshot, kills the server when that has this age, and restarts it.
+fn crash_and_restart(server: &Server, age: Duration, random: &mut Random) {
+    cmd("SAVE").exec(&mut server.connection()).unwrap();
+    thread::sleep(age);
+
+    server.kill();
+    thread::sleep(random_millis(random, 0..2_000));
+    server.restart();
 }

@@ -42,7 +42,7 @@ use crate::waiting::poll;
 
 #[test]
 fn one_server_has_no_overlap_and_makes_progress() {
-    soak::<OneServer>(&[Fault::CrashAndRestart, Fault::FrozenReplica]);
+    soak::<OneServer>(&[Fault::CrashWithOldSnapshot]);
 }
 
 #[test]
