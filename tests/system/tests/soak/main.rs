@@ -47,12 +47,12 @@ fn one_server_has_no_overlap_and_makes_progress() {
 
 #[test]
 fn sentinel_has_no_overlap_and_makes_progress() {
-    soak::<Sentinel>(&[Fault::FullCache]);
+    soak::<Sentinel>(&[Fault::PlannedFailover, Fault::FrozenReplica]);
 }
 
 #[test]
 fn cluster_has_no_overlap_and_makes_progress() {
-    soak::<Shard>(&[Fault::CrashAndFailover, Fault::CleanRestart]);
+    soak::<Shard>(&[Fault::FullCache]);
 }
 
 /// Runs the soak on a new deployment. `short_form` has the faults of the short form.
