@@ -9,6 +9,7 @@ use redlock_tests::harness::{Server, ServerBuilder};
 pub(crate) const TAG: &str = "{soak}";
 
 const PAGE_BYTES: usize = 10_000;
+const PAGES_PER_BATCH: usize = 100;
 
 /// The pages that are in the cache between faults. They take about a quarter of its memory.
 const USUAL_PAGES: Range<usize> = 0..400;
@@ -52,10 +53,13 @@ fn write(primary: &Server, pages: Range<usize>) {
     let mut connection = primary.connection();
     let content = "x".repeat(PAGE_BYTES);
 
-    for page in pages {
-        let mut set = cmd("SET");
-        set.arg(key(page)).arg(&content).arg("EX").arg(3_600);
-        set.exec(&mut connection).unwrap();
+    // On a busy machine, a round trip for each page would keep the cache full for minutes.
+    for batch in Vec::from_iter(pages).chunks(PAGES_PER_BATCH) {
+        let mut sets = redis::pipe();
+        for &page in batch {
+            sets.set_ex(key(page), &content, 3_600);
+        }
+        sets.exec(&mut connection).unwrap();
     }
 }
 
