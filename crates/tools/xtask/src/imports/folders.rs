@@ -16,7 +16,7 @@ const LAYERS: [(&str, &str, &str); 20] = [
     (
         "findings",
         "api/verify/rules/ api/verify/facts.rs api/verify/finding.rs api/verify/texts.rs api/verify/trial.rs",
-        "codec",
+        "codec request",
     ),
     ("lease", "lease/", "wait node request runtime"),
     ("wait", "wait/", "node slots request runtime"),
