@@ -62,9 +62,10 @@ impl<S> NodeMachine<S> {
     }
 
     /// Takes the reply to a probe. During the restart guard, keys are missing until they are restored.
+    /// A server that was loading may reply before the next query has shown its restart.
     #[cold]
     pub(super) fn on_probe_reply(&mut self, watch: RequestId, probe: &EndedTry<S>) {
-        if !self.restarts.is_guarded() {
+        if !self.restarts.may_refuse() {
             self.watches.on_probe_reply(watch, probe, &mut self.out);
         }
     }

@@ -62,6 +62,23 @@ fn error_is_no_missing_key() {
 }
 
 #[test]
+fn key_that_is_missing_after_a_long_load_shows_a_restart() {
+    for load_time in (1_000..2_000).step_by(50) {
+        let (mut node, watches) = holder("", 1);
+        node.server.restart();
+        node.server.missing.insert("0".to_owned());
+        for command in ["GET", "read mark"] {
+            node.server.replies.insert(command, error("LOADING"));
+        }
+        node.pass(load_time);
+
+        node.server.replies.clear();
+        node.pass(500);
+        assert_eq!(node.result(watches[0]), Some(&Ok(Reply::Ok)), "{load_time}");
+    }
+}
+
+#[test]
 fn busy_connection_gets_probes_too() {
     let (mut node, watches) = holder("", 1);
     node.server.missing.insert("0".to_owned());
