@@ -17,6 +17,7 @@ pub(crate) struct Lineage {
     has_backlog: bool,
     /// How often a replica has connected to it.
     syncs: u64,
+    is_loading: bool,
 }
 
 impl Lineage {
@@ -38,6 +39,7 @@ impl Lineage {
             uptime: Duration::from_secs(uptime),
             has_backlog: fields.number("repl_backlog_active") > 0,
             syncs: full_syncs.saturating_add(fields.number("sync_partial_ok")),
+            is_loading: fields.number("loading") > 0,
         })
     }
 
@@ -51,6 +53,10 @@ impl Lineage {
 
     pub(crate) const fn has_backlog(&self) -> bool {
         self.has_backlog
+    }
+
+    pub(crate) const fn is_loading(&self) -> bool {
+        self.is_loading
     }
 
     /// Returns whether a replica has connected since this earlier report of the same server.

@@ -3,7 +3,7 @@
 use std::mem;
 use std::sync::Arc;
 
-use crate::redis::codec::{ListSource, RunReply, ServerState, Support};
+use crate::redis::codec::{Lineage, ListSource, RunReply, ServerState, Support};
 use crate::request::{Hazard, NodeSettings, OffReason, Protection, Protections};
 
 /// What one node has concluded from the replies of its server.
@@ -78,6 +78,11 @@ impl ProtectionReview {
         let Some(list) = list.filter(|it| it.is_primary && it.source != ListSource::Hidden) else {
             return reply.wait != Support::NotAsked || reply.info == Support::Closes;
         };
+
+        // While a server loads its data, it has a backlog even if it has never had a replica.
+        if reply.lineage.as_ref().is_some_and(Lineage::is_loading) {
+            return false;
+        }
 
         self.has_online_replica = list.online.iter().any(|it| !it.is_backup());
         let has_replica =
