@@ -80,7 +80,7 @@ pub struct Stats {
     /// hangs shows only here, because its lease is renewed until
     /// [`max_hold`](redlock_core::ConfigBuilder::max_hold).
     pub oldest_lease: Option<OldestLease>,
-    /// How long calls took that returned a lease or [`NotAcquired`](redlock_core::NotAcquired),
+    /// How long calls took that returned a lease or [`NotAcquired`],
     /// with their time behind other callers. A call of `lock_any` counts once, and one of `Locks`
     /// once at the manager of its first lock.
     pub waited: Histogram,
