@@ -114,8 +114,18 @@ impl Load {
 
     /// Runs a step during which calls may fail. A server may have started in it.
     pub(crate) fn outage<T>(&self, name: &str, step: impl FnOnce() -> T) -> T {
+        self.outage_within(LIMIT_AT_NEW_SERVER, name, step)
+    }
+
+    /// Does the same for a step after which the clients have `limit`.
+    pub(crate) fn outage_within<T>(
+        &self,
+        limit: Duration,
+        name: &str,
+        step: impl FnOnce() -> T,
+    ) -> T {
         self.shared.judge.record().now.outage_edges += 1;
-        let result = self.step_within(LIMIT_AT_NEW_SERVER, name, step);
+        let result = self.step_within(limit, name, step);
         self.shared.judge.record().now.outage_edges += 1;
         result
     }

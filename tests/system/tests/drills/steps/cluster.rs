@@ -122,7 +122,10 @@ pub(crate) fn fail_over(load: &Load, cluster: &Cluster, shard: usize) {
     if old.info("redis_version").unwrap().starts_with("6.2.") {
         // Redis 6.2 pauses the old primary for 10 s, also if the failover ends earlier (redis/redis#10985). Until then
         // it neither replies to writes nor applies those of the new primary. The pause also blocks `PUBLISH`.
-        load.with_failover(|| load.outage("the replica is promoted", step));
+        // So it is a late replica, for which calls wait up to 8 s.
+        let limit = LIMIT_AT_NEW_SERVER + Duration::from_secs(8);
+        load.with_failover(|| load.outage_within(limit, "the replica is promoted", step));
+
         let watch = Stopwatch::start();
         run::<()>(old, "PUBLISH drill pause");
         println!(
