@@ -126,9 +126,10 @@ fn assert_only_online_replica_is_awaited(primary: &Server, replica: &Server) {
         primary.relay().delay_replication(LAG);
         let lease = acquire(&manager, "late").await;
         assert!(has_key(replica, lease.resource()));
+        lease.release().await.unwrap();
 
         // A new connection counts the replicas only once in 5 s.
-        sleep(seconds(3)).await;
+        sleep(seconds(5)).await;
 
         replica.kill();
         wait_until("the primary has no replica", HANG_LIMIT, || {
