@@ -1,5 +1,6 @@
 //! Tests of a password that changes while the program runs.
 
+use std::collections::HashMap;
 use std::fs;
 
 use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers, unique, wait_until};
@@ -50,8 +51,12 @@ fn change_password(admin: &mut redis::Connection) {
 }
 
 fn rejected_logins(admin: &mut redis::Connection) -> usize {
-    let log: Vec<redis::Value> = redis::cmd("ACL").arg("LOG").query(admin).unwrap();
-    log.len()
+    let log: Vec<HashMap<String, redis::Value>> =
+        redis::cmd("ACL").arg("LOG").query(admin).unwrap();
+    let counts = log.iter().map(|entry| entry["count"].clone());
+    counts
+        .map(|it| redis::from_redis_value::<usize>(it).unwrap())
+        .sum()
 }
 
 #[test]
@@ -65,8 +70,9 @@ fn renewals_use_the_new_password_and_the_rejection_is_printed_once() {
     let mut running = run(&node, &files, &resource, &["--renew", "100ms"]);
     files.await_line("runs");
     change_password(&mut admin);
+    // A read of the key may cause a dial too, whose failure no renewal meets.
     wait_until("the old password is refused", HANG_LIMIT, || {
-        rejected_logins(&mut admin) > 0
+        rejected_logins(&mut admin) > 3
     });
     fs::write(files.path("password"), format!("{SECOND}\n")).unwrap();
     let left = |admin: &mut redis::Connection| {
