@@ -76,6 +76,8 @@ async fn claim_that_a_crash_forgets_ends_and_its_item_waits_for_the_guard() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn worker_is_told_when_its_queue_is_deleted() {
+    // Without a restart guard, no key is read.
+    redlock_tests::needs!(AllCommands);
     let Some(servers) = own_servers(1) else {
         return;
     };
