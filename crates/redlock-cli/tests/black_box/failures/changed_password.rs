@@ -1,6 +1,6 @@
 //! Tests of a password that changes while the program runs.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::fs;
 
 use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers, unique, wait_until};
@@ -51,7 +51,7 @@ fn change_password(admin: &mut redis::Connection) {
 }
 
 fn rejected_logins(admin: &mut redis::Connection) -> usize {
-    let log: Vec<HashMap<String, redis::Value>> =
+    let log: Vec<BTreeMap<String, redis::Value>> =
         redis::cmd("ACL").arg("LOG").query(admin).unwrap();
     let counts = log.iter().map(|entry| entry["count"].clone());
     counts
