@@ -121,9 +121,7 @@ async fn replica_that_joins_later_confirms_within_ten_seconds() {
     cycle(&manager, "alone").await;
     assert_eq!(servers.primary.command_calls("wait"), 0);
 
-    // Its first confirmation may be of the offset 0, with which it looks like a replica that loads.
     servers.add_replica();
-    servers.primary.wait_for_confirmation(1);
     sleep(Duration::from_secs(10)).await;
     servers.replicas[0].1.hold_replies(true);
     assert_unconfirmed(&manager.lock("joined")).await;

@@ -16,10 +16,14 @@ impl Server {
         write.cmd("PUBLISH").arg("ready").arg("").ignore();
         write.cmd("WAIT").arg(replicas).arg(100);
 
-        wait_until("the replicas confirm a write", HANG_LIMIT, || {
-            let (confirming,): (usize,) = write.query(&mut self.connection()).unwrap();
-            confirming == replicas
-        });
+        // The first replica of a server may confirm a message that came before it, at the offset 0.
+        // It then looks like one that loads its copy, so a second message follows.
+        for _ in 0..2 {
+            wait_until("the replicas confirm a write", HANG_LIMIT, || {
+                let (confirming,): (usize,) = write.query(&mut self.connection()).unwrap();
+                confirming == replicas
+            });
+        }
     }
 
     /// Makes a replica a primary. Its old primary is not told.
