@@ -161,7 +161,11 @@ impl RedisStore {
         }
 
         // On a cluster, the connection of the last read may lead to another shard.
-        let kept = self.connection.clone().filter(|_| !self.node.is_cluster());
+        let kept = if self.node.is_cluster() {
+            None
+        } else {
+            self.connection.clone()
+        };
         let ask = async |connection: AnyConnection| Ok(connection.query(&cmd("INFO")).await);
 
         match self

@@ -148,7 +148,8 @@ impl Protections {
     /// Combines two shards. The worse state counts, because a lease may be on either.
     pub(crate) fn or_worse(&self, other: &Self) -> Self {
         Self::from_fn(|hazard| {
-            let (own, other) = (self.against(hazard), other.against(hazard));
+            let own = self.against(hazard);
+            let other = other.against(hazard);
             std::cmp::max_by_key(other, own, |it| it.rank()).clone()
         })
     }

@@ -255,7 +255,10 @@ impl DialQuery {
 
     /// Returns the run of a server that refuses the mark. Its guard ends by its uptime.
     fn run_by_uptime(&self) -> RunReply {
-        let Some(info) = self.server.run_info().ok().filter(|_| self.has_guard) else {
+        if !self.has_guard {
+            return RunReply::Unsupported;
+        }
+        let Ok(info) = self.server.run_info() else {
             return RunReply::Unsupported;
         };
 
