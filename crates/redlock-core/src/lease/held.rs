@@ -342,10 +342,32 @@ impl LeaseMachine {
             return self.lose(LossReason::Refused);
         }
 
+        if verdict == Verdict::Pending {
+            return;
+        }
+
         // The round has failed, or its quorum came after the new validity had ended.
-        if verdict != Verdict::Pending {
+        if self.nodes.iter().any(NodeState::has_replaced_primary) {
+            self.repeat_at_new_primary();
+        } else {
             self.not_extended();
         }
+    }
+
+    /// Begins the round again, because the primary that has executed it is replaced.
+    ///
+    /// If the node sent the same command again, that could shorten the ttl of a later extension,
+    /// and this machine would not know.
+    fn repeat_at_new_primary(&mut self) {
+        let Phase::Held(held) = &self.phase else {
+            return;
+        };
+
+        // An extension that has waited for a renewal takes its place.
+        if held.queued.is_some() {
+            return self.begin_queued_extension();
+        }
+        self.begin_extension(self.round.operation, held.requested_ttl);
     }
 
     /// Ends an extension or renewal that a quorum has granted, and plans the next one.

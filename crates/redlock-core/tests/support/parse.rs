@@ -208,6 +208,7 @@ fn reply_kind(text: &str) -> Result<ReplyKind, String> {
         ("broken", _) => unknown(CauseKind::Disconnected),
         ("error", code) => ReplyKind::Error(code.into()),
         ("starting", _) => ReplyKind::Fault(Fault::NotExecuted(Problem::Starting.cause())),
+        ("replaced", _) => ReplyKind::Fault(Fault::Unknown(Problem::LostReplica.cause())),
         ("unconfirmed", _) => unknown(CauseKind::NotReplicated),
         ("stale", _) => unknown(CauseKind::Stale),
         ("first_taken", _) => ReplyKind::FirstTaken,

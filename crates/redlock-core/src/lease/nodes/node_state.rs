@@ -8,7 +8,7 @@ use super::flags::{Flag, Flags};
 use super::key_state::{AfterRestart, KeyState, LastRepair, NO_COMMAND, PendingWrite};
 use super::release_view::ReleaseView;
 use super::vote_state::VoteState;
-use crate::cause::CauseKind;
+use crate::cause::{CauseKind, Problem};
 use crate::command::{Fault, Vote};
 use crate::config::Ttl;
 use crate::id::{CommandId, NodeId};
@@ -83,6 +83,11 @@ impl NodeState {
     fn may_have_key(&self) -> bool {
         let may_have_kept = self.key != KeyState::Absent && !self.has_reported_missing();
         may_have_kept || self.last_repair == LastRepair::OfEarlierRound
+    }
+
+    /// Whether the command of the current round was executed by a primary that is replaced.
+    pub(crate) fn has_replaced_primary(&self) -> bool {
+        matches!(&self.vote, VoteState::Fault(fault) if is_from_old_primary(fault))
     }
 
     /// Whether a yes of the node does not count.
@@ -228,7 +233,7 @@ impl NodeState {
             // Only the confirmation of replicas is missing. The primary has executed the extension,
             // and replicas keep its order, so it cannot shorten the ttl of a later one.
             Vote::Fault(fault) if fault.cause().kind() == CauseKind::NotReplicated => {}
-            Vote::Fault(_) if extension.is_executed => {}
+            Vote::Fault(fault) if extension.is_executed || is_from_old_primary(fault) => {}
             // The node may still execute it after a later extension, and so replace that one's ttl.
             Vote::Fault(Fault::Unknown(_)) => self.add_uncertain(extension.ttl),
             Vote::Fault(Fault::NotExecuted(_)) => {}
@@ -329,6 +334,11 @@ impl NodeState {
     pub(crate) fn give_up_restore(&mut self) {
         self.set_missing();
     }
+}
+
+/// Whether a fault stands for the yes of a primary that is replaced.
+fn is_from_old_primary(fault: &Fault) -> bool {
+    fault.cause().problem() == Problem::LostReplica
 }
 
 #[cfg(test)]

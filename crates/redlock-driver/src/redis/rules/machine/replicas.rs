@@ -66,9 +66,8 @@ impl<S> NodeMachine<S> {
         self.log_replicas(findings.event);
         for write in settled {
             let number = write.batch;
-            if let Some(ended) = self.judge_by_primary(now, generation, write.ended) {
-                self.finish_or_defer(now, BatchId { generation, number }, ended);
-            }
+            let ended = self.judge_by_primary(generation, write.ended);
+            self.finish_or_defer(now, BatchId { generation, number }, ended);
         }
     }
 
@@ -81,9 +80,7 @@ impl<S> NodeMachine<S> {
         replies: &BatchReplies<S>,
         ended: EndedTry<S>,
     ) {
-        let Some(ended) = self.judge_by_primary(now, batch.generation, ended) else {
-            return;
-        };
+        let ended = self.judge_by_primary(batch.generation, ended);
         let ended = match self.connections.get_mut(batch.generation) {
             Some(connection) => connection.defer_if_unconfirmed(now, replies, ended),
             None => Some(ended),

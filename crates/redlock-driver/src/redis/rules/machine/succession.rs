@@ -173,37 +173,28 @@ impl<S> NodeMachine<S> {
         }
     }
 
-    /// Judges a write by whether the primary that has executed it is the current one. Returns `None`
-    /// if it is sent again to the successor.
-    pub(super) fn judge_by_primary(
-        &mut self,
-        now: Instant,
-        generation: u64,
-        ended: EndedTry<S>,
-    ) -> Option<EndedTry<S>> {
+    /// Turns the yes to a write into a fault if its primary may be replaced, and it cannot wait to
+    /// find that out.
+    pub(super) fn judge_by_primary(&self, generation: u64, ended: EndedTry<S>) -> EndedTry<S> {
         let is_replaced = self.succession.is_replaced(generation);
         let may_be_replaced = is_replaced || self.succession.is_paused();
         if !may_be_replaced || !is_executed_write(&ended) {
-            return Some(ended);
+            return ended;
         }
 
         let request = &ended.entry().request;
-        let lost = Fault::Unknown(Problem::LostReplica.cause());
-        let awaits_look = !is_replaced && self.succession.hold().includes(request);
-        if request.needs_open_server() && !awaits_look {
+        let is_lost = if is_replaced {
+            // The recent releases are repeated at the new primary.
+            request.role != Role::Release
+        } else {
             // The lease deletes its key, and its call begins again.
-            return Some(ended.replace(lost));
-        }
-        if !is_replaced || request.role == Role::Release {
-            return Some(ended);
-        }
+            request.needs_open_server() && !self.succession.hold().includes(request)
+        };
 
-        // The successor may have got the write before its promotion. Each of these can be executed twice.
-        let mut entry = ended.replace(lost).retry_elsewhere();
-        entry.request.deadline = now.saturating_add(entry.reply_timeout);
-        entry.timeout = Some(entry.request.deadline);
-        self.out.wake_at(entry.request.deadline);
-        self.waiting.insert(entry);
-        None
+        if is_lost {
+            ended.replace(Fault::Unknown(Problem::LostReplica.cause()))
+        } else {
+            ended
+        }
     }
 }

@@ -203,7 +203,7 @@ impl<S> Entry<S> {
         self.sink.is_some() || self.repeat.is_some()
     }
 
-    const fn is_first_try(&self) -> bool {
+    pub(crate) const fn is_first_try(&self) -> bool {
         !self.is_retry && !self.is_copied
     }
 
@@ -312,26 +312,6 @@ impl<S> EndedTry<S> {
             // With this fault the primary has executed it. After any other, it is sent again.
             Err(fault) => fault.cause().kind() == CauseKind::NotReplicated,
         }
-    }
-
-    /// Returns whether its connection has broken, and it may get one more try on the next while
-    /// its caller waits.
-    #[inline]
-    pub(crate) fn may_retry_after_disconnect(&self) -> bool {
-        let Err(fault) = &self.reply else {
-            return false;
-        };
-        if fault.cause().kind() != CauseKind::Disconnected {
-            return false;
-        }
-
-        // Another try does no harm if this one was not sent. Nor does it for a read, or for a
-        // delayed release, which lets its key expire at a set time.
-        let is_unsent = matches!(fault, Fault::NotExecuted(_));
-        let request = &self.entry.request;
-        let is_harmless = is_unsent || request.is_read() || request.delayed().is_some();
-
-        is_harmless && self.entry.sink.is_some() && self.entry.is_first_try()
     }
 
     /// Returns whether this is the reply to a read that may have a caller on another connection.

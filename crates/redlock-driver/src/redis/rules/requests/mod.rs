@@ -4,4 +4,5 @@ pub(super) mod acceptance;
 pub(super) mod recent_releases;
 pub(super) mod redirects;
 pub(super) mod repeated_releases;
+pub(super) mod resend;
 pub(super) mod waiting;

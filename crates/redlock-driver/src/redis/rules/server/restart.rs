@@ -212,24 +212,20 @@ impl RestartState {
         self.mark().is_some() && self.is_guarded() && self.guard.may_restore(now)
     }
 
-    /// Returns the tokens of earlier holders whose keys a restore has found, and replaces in a second
-    /// try. `is_marked` was read behind it.
-    pub(crate) fn earlier_holders<S>(
-        &self,
-        now: Instant,
-        ended: &EndedTry<S>,
-        is_marked: bool,
-    ) -> Option<Vec<u8>> {
-        let others = OtherHolders::of(ended.reply().as_ref().ok()?)?;
-        let details = ended.entry().request.details.as_ref()?;
+    /// Returns whether a restore has found the keys of earlier holders, which a second try replaces.
+    fn finds_earlier_holders<S>(&self, now: Instant, ended: &EndedTry<S>, is_marked: bool) -> bool {
+        let others = ended.reply().as_ref().ok().and_then(OtherHolders::of);
+        let (Some(others), Some(details)) = (others, &ended.entry().request.details) else {
+            return false;
+        };
 
         let is_first_try = details.arguments.iter().all(Vec::is_empty);
         let has_proof = self.guard.has_proof(now, is_marked);
-        let are_earlier = has_proof && self.guard.may_replace(now, others, details.first_expiry);
-        (is_first_try && are_earlier).then(|| others.tokens.to_vec())
+        is_first_try && has_proof && self.guard.may_replace(now, others, details.first_expiry)
     }
 
-    /// Turns the yes to a restore into a no, unless it has proof. `is_marked` was read behind it.
+    /// Turns the reply to a restore into a no, unless it is a yes with proof or names earlier
+    /// holders. `is_marked` was read behind it.
     #[cold]
     pub(crate) fn judge_restore<S>(
         &mut self,
@@ -237,6 +233,10 @@ impl RestartState {
         ended: EndedTry<S>,
         is_marked: bool,
     ) -> EndedTry<S> {
+        if self.finds_earlier_holders(now, &ended, is_marked) {
+            return ended;
+        }
+
         let has_other_holders = matches!(ended.reply(), Ok(Reply::Array(_)));
         let is_stored = match ended.reply() {
             Ok(reply) => !matches!(reply, Reply::Nil | Reply::Array(_) | Reply::Error(_)),

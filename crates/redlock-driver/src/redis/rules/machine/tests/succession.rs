@@ -133,16 +133,16 @@ fn idle_node_looks_only_during_the_pause() {
 }
 
 #[test]
-fn successor_gets_the_last_release_and_the_extension_that_has_waited() {
+fn successor_gets_the_last_release_and_not_the_extension_that_has_waited() {
     let mut node = without_replica();
     let extension = node.send(requested_extension());
 
     node.other = Some(Node::new(PROMOTED).server);
     node.pass(1_000);
-    assert_eq!(node.result(extension), Some(&Ok(Reply::Int(1))));
+    assert_begins_again(node.result(extension).cloned().unwrap());
     let ended = ProtectionEvent::Ended(Hazard::Failover, OffReason::NoReplica);
     assert_eq!(node.notices, [Notice::Protection(ended), Notice::Successor]);
-    assert_eq!(node.server.take_count("EVAL"), 2);
+    assert_eq!(node.server.take_count("EVAL"), 1);
 
     assert_eq!(node.call(set(3, 0)), Ok(Reply::Ok));
 }
