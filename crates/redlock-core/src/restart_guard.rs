@@ -17,6 +17,8 @@ use crate::time::Instant;
 /// - In that time a holder sets its key again. That counts only with *proof* that no other client
 ///   can have had the resource: the mark is still missing after the key was set, and the server did
 ///   not serve 3 s before. The second condition bounds what clients without a guard can have done.
+/// - A replica that is promoted may lack keys too, however long it has run. It gets the same wait, in
+///   which holders are told. Nothing is restored there: clients of earlier releases do not wait.
 /// - A snapshot may bring back the key of an earlier holder, which a restore then replaces: see
 ///   [`may_replace`](Self::may_replace).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -37,6 +39,7 @@ pub struct RestartGuard {
 struct KnownRun {
     /// `None` if the server does not tell it.
     id: Option<Box<str>>,
+    promotion: Option<Box<str>>,
     /// When the last command was sent that it has replied to.
     served_at: Instant,
     /// The server did not serve within [`MAX_UNSEEN`] after that.
@@ -92,13 +95,17 @@ pub struct RunInfo {
     pub min_age: Duration,
     /// It has been running for at most this long.
     pub max_age: Duration,
+    /// The replication id that it has got at its promotion, if the guard covers that. The mark
+    /// must then name this id.
+    pub promotion: Option<Box<str>>,
 }
 
 impl RunInfo {
-    /// Returns whether the server has run for so long that it needs no guard.
+    /// Returns whether the server has been a primary for so long that it needs no guard. The time of
+    /// a promotion is not known.
     #[must_use]
     pub fn is_old(&self) -> bool {
-        self.min_age >= MAX_GUARDED_AGE
+        self.min_age >= MAX_GUARDED_AGE && self.promotion.is_none()
     }
 }
 
@@ -124,6 +131,7 @@ impl RestartGuard {
         let info = report.info.as_ref();
         let previous = self.run.replace(KnownRun {
             id: info.map(|info| info.id.clone()),
+            promotion: info.and_then(|info| info.promotion.clone()),
             served_at: report.asked_at,
             has_seen_end: false,
         });
@@ -240,8 +248,13 @@ impl KnownRun {
 
     /// Returns how the run of a report differs from this one.
     fn compare(&self, now: Instant, report: &RunReport, follows_outage: bool) -> RunChange {
-        let silence = now.saturating_since(self.served_at);
+        // The client may have known the same run as a replica.
+        let promotion = report.info.as_ref().and_then(|it| it.promotion.as_ref());
+        if promotion.is_some() && promotion != self.promotion.as_ref() {
+            return RunChange::Other;
+        }
 
+        let silence = now.saturating_since(self.served_at);
         match (&self.id, &report.info) {
             (Some(id), Some(info)) if *id == info.id => RunChange::None,
             // It was running already when this one last replied.
@@ -288,6 +301,7 @@ mod tests {
             id: id.into(),
             min_age: Duration::from_secs(seconds),
             max_age: Duration::from_secs(seconds + 1),
+            promotion: None,
         });
         let report = RunReport {
             asked_at: at(millis),

@@ -98,8 +98,8 @@ problems! {
     UnknownRead,
     /// The server does not know another command.
     UnknownCommand ["unknown command"],
-    /// The server has just started. A call waits for the end of the restart guard, and begins again.
-    Starting => "the server has just started",
+    /// The server may lack keys. A call waits for the end of the restart guard, and begins again.
+    Starting => "the server has just started or been promoted",
     /// The server has evicted keys at an unknown time. A call waits as for the restart guard.
     RecentEviction => "the server may have just evicted keys",
     /// The replica of the primary may have been promoted. A call waits as for the restart guard.

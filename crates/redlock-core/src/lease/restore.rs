@@ -56,8 +56,8 @@ impl LeaseMachine {
         });
     }
 
-    /// Tells the machine that a read has not found our key at a node. For our own crates, and not
-    /// part of the API.
+    /// Tells the machine that a read has not found our key at a node, or that the key has moved to
+    /// another primary. For our own crates, and not part of the API.
     ///
     /// A renewal checks that, because the read may have gone to a replica. Such a key is not
     /// restored: it may have been deleted on purpose, and another client may have had the resource.

@@ -68,6 +68,7 @@ impl Server {
         RunReport {
             asked_at: instant(now),
             info: Some(RunInfo {
+                promotion: None,
                 id: self.run.to_string().into(),
                 min_age: age,
                 max_age: age + ticks(1),

@@ -85,6 +85,7 @@ impl Connection {
         let report = RunReport {
             asked_at: local,
             info: Some(RunInfo {
+                promotion: None,
                 id: server.restarts().to_string().into(),
                 min_age: Duration::from_secs(uptime.saturating_sub(1)),
                 max_age: Duration::from_secs(uptime.saturating_add(1)),

@@ -10,4 +10,5 @@ mod late;
 mod old_primary;
 mod partition;
 mod protections;
+mod roles;
 mod support;

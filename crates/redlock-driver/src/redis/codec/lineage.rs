@@ -69,6 +69,11 @@ impl Lineage {
         self.uptime < MAX_TIME_TO_DEMOTION
     }
 
+    /// Returns whether it has been running for longer than this. The uptime may be a second too high.
+    pub(crate) fn has_run_for(&self, time: Duration) -> bool {
+        self.uptime.saturating_sub(Duration::from_secs(1)) > time
+    }
+
     /// Returns whether it was promoted as a replica of the other primary.
     pub(crate) fn succeeds(&self, other: &Self) -> bool {
         self.promoted_from.as_ref() == Some(&other.id)

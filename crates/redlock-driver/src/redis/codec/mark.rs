@@ -1,5 +1,6 @@
 //! Encodes the commands for a *mark*: a script that does nothing, and that a client leaves in the
-//! script cache once it has waited for a restart or an eviction. Later clients then need not wait.
+//! script cache once it has waited for a restart, a promotion or an eviction. Later clients then
+//! need not wait.
 
 use std::sync::Arc;
 
@@ -20,7 +21,8 @@ impl Mark {
         Self::new(script::MARK)
     }
 
-    /// Makes the mark for a server whose snapshot may bring back the scripts of an earlier run.
+    /// Makes the mark that names a run or a promotion, for a server that may have the plain one from
+    /// before that.
     pub(crate) fn of_run(id: &str) -> Self {
         Self::new(&format!("{} -- {id}", script::MARK))
     }

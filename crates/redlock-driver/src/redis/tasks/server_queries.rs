@@ -159,7 +159,12 @@ async fn ask<R: Connect>(
     loop {
         let result = call(connection, query.commands(shared.runtime.now())).await;
 
-        match query.on_result(shared.runtime.now(), result)? {
+        let next = query.on_result(shared.runtime.now(), result);
+        if query.has_info_reply() {
+            shared.lock().machine.on_info_reply();
+        }
+
+        match next? {
             NextQuery::Send(took) => {
                 shared.input(|machine, now| machine.on_further_query(now, took));
             }

@@ -248,6 +248,21 @@ impl<S> ConnectionSet<S> {
             .is_some_and(|it| it.generation() == generation)
     }
 
+    /// Lets the current connection go on without the replicas that this retired one has ruled out.
+    pub(crate) fn follow_replicas_of(&mut self, generation: u64) {
+        let earlier = self.retired.iter().find(|it| it.generation() == generation);
+        if let (Some(current), Some(earlier)) = (&mut self.current, earlier) {
+            current.follow_replicas_of(earlier);
+        }
+    }
+
+    /// Returns whether the server of this connection has last said that it is a replica.
+    #[inline]
+    pub(crate) fn is_replica(&self, generation: u64) -> bool {
+        let mut all = self.current().into_iter().chain(self.retired());
+        all.any(|it| it.generation() == generation && it.is_replica())
+    }
+
     /// Returns the generation of the connection that is current, or was so last.
     pub(crate) const fn last_generation(&self) -> u64 {
         self.last_generation

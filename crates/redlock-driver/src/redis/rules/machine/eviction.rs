@@ -1,7 +1,5 @@
 //! The steps that take no grant from a server that is evicting keys.
 
-use std::collections::VecDeque;
-
 use redlock_core::{Fault, Instant, Reply};
 
 use super::NodeMachine;
@@ -96,11 +94,6 @@ impl<S> NodeMachine<S> {
 
     /// Returns a batch that reads the memory, and that the waiting requests do not pass.
     pub(super) fn read_memory(&mut self, now: Instant) -> Option<Batch> {
-        let connection = self.connections.current_mut()?;
-        if !connection.can_write(1) {
-            return None;
-        }
-
         // The refusal after a promotion ends by the offset of the server.
         let is_just_promoted = self.server.state().is_just_promoted == Some(true);
         let further = if is_just_promoted {
@@ -109,7 +102,7 @@ impl<S> NodeMachine<S> {
             Topics::NONE
         };
 
-        connection.plan_query(Topics::EVICTION | further);
-        connection.write(now, &mut VecDeque::new())
+        let connection = self.connections.current_mut()?;
+        connection.ask_before_requests(now, Topics::EVICTION | further)
     }
 }

@@ -30,7 +30,18 @@ impl<S> NodeMachine<S> {
             NodeKind::Shard(shard) => Supervisor::Cluster(shard.contact()),
             NodeKind::Standalone | NodeKind::Unmanaged => Supervisor::Unknown,
         };
-        connection.on_query_reply(now, (batch.number, took), reply, supervisor)
+        let was_confirming = connection.is_confirming();
+        let findings = connection.on_query_reply(now, (batch.number, took), reply, supervisor);
+
+        // Writes may wait on a connection that has been replaced. If they count without a replica,
+        // the protection has ended for the current connection too.
+        let has_gone_on_alone = was_confirming && !connection.is_confirming();
+        let has_ruled_out = matches!(findings.event, Some(ReplicaEvent::RuledOut(_)));
+        if (has_gone_on_alone || has_ruled_out) && !self.connections.is_current(batch.generation) {
+            self.connections.follow_replicas_of(batch.generation);
+            self.review_failover_protection();
+        }
+        findings
     }
 
     /// Passes on the deferred writes of a connection that need no more confirmation, or cannot get

@@ -7,7 +7,6 @@ use redlock_core::{Instant, Problem};
 
 use super::NodeMachine;
 use crate::redis::codec::{Greeting, ServerState, Support};
-use crate::redis::rules::kind::NodeKind;
 use crate::redis::rules::outbox::{Notice, Output};
 use crate::redis::rules::pipeline::{BatchId, Findings, QueryReply, Topics};
 use crate::redis::rules::server::dial_query::DialQuery;
@@ -57,9 +56,13 @@ impl<S> NodeMachine<S> {
         }
 
         // A long guard cannot do without `INFO`, so its dial fails at a proxy that closes the connection.
-        let may_be_proxy = is_first && self.quarantine.is_none();
-        let is_shard = matches!(self.kind, NodeKind::Shard(_));
-        let query = DialQuery::new(has_guard, self.any_key(), is_shard, may_be_proxy);
+        let may_be_proxy = self.server.may_be_proxy() && self.quarantine.is_none();
+        let query = DialQuery::new(
+            has_guard,
+            self.any_key(),
+            self.kind.topology(),
+            may_be_proxy,
+        );
         Some(match &self.eviction {
             Some(eviction) => query.with_evictions(eviction.query(now)),
             None => query,
@@ -76,6 +79,11 @@ impl<S> NodeMachine<S> {
     /// Notes that the running dial has a connection, and asks the server about its run.
     pub(crate) const fn on_querying(&mut self) {
         self.dialer.on_querying();
+    }
+
+    /// Notes that a dial has a reply to `INFO`, even if it fails afterwards.
+    pub(crate) const fn on_info_reply(&mut self) {
+        self.server.on_info_reply();
     }
 
     /// Notes that the server has replied to a query that `took` so long, and that another one follows.
@@ -128,6 +136,7 @@ impl<S> NodeMachine<S> {
             self.on_run(now, asked_at, run);
         }
         self.review_search(now);
+        self.refuse_on_replica(now);
     }
 
     fn update_long_guard(&mut self, now: Instant, asked_at: Instant, server: &ServerState) {

@@ -1,6 +1,6 @@
 //! The steps that lead a node with a plain URL from an old primary to the current one.
 
-use redlock_core::{Fault, Instant, Problem};
+use redlock_core::{Cause, CauseKind, Fault, Instant, Problem};
 
 use super::NodeMachine;
 use crate::redis::codec::Greeting;
@@ -25,20 +25,33 @@ impl<S> NodeMachine<S> {
         self.follows_address() && self.succession.must_compare(greeting)
     }
 
-    /// Takes the result of a dial. Returns whether the current connection stays in its place: the
-    /// dial was only a look and has found no other primary, or it has found an old one.
-    pub(crate) fn keeps_connection(&mut self, now: Instant, greeting: Option<&Greeting>) -> bool {
+    /// Takes the result of a dial. Returns whether its connection is dropped: the dial was only a
+    /// look and has found no other primary, or it has found an old one.
+    pub(crate) fn decline_connection(&mut self, now: Instant, greeting: Option<&Greeting>) -> bool {
         let Some(began) = self.dialer.running_since() else {
             return false;
         };
         let is_old = self.age.is_old(now);
         let is_only_look = self.succession.is_look_due(began) && !is_old;
+        let can_keep = self.has_working_connection() && !self.host.is_fallback();
 
         let found = self.succession.compare(now, greeting);
+        if found == Found::Same {
+            self.succession.on_found_again();
+        }
+        if found == Found::Predecessor && !can_keep && self.succession.refuse_predecessor(now) {
+            let detail = "the address leads to a primary that has been replaced";
+            self.on_dial_failed(now, Cause::described(CauseKind::Unreachable, detail));
+            return true;
+        }
+
         let keeps = match found {
-            _ if !self.has_working_connection() || self.host.is_fallback() => false,
-            Found::Same | Found::Unknown => is_only_look,
-            Found::Predecessor => !self.host.must_leave(),
+            _ if !can_keep => false,
+            Found::Same | Found::Replica | Found::Unknown => is_only_look,
+            Found::Predecessor => {
+                !self.host.must_leave() || self.succession.refuse_predecessor(now)
+            }
+            Found::YoungRival => !self.host.must_leave(),
             Found::Successor | Found::Other => false,
         };
         if !keeps && found != Found::Same {
@@ -75,9 +88,8 @@ impl<S> NodeMachine<S> {
             return;
         }
 
-        let is_failover = found == Found::Successor;
-        self.succession.on_other_server(generation, is_failover);
-        if is_failover {
+        self.succession.on_other_server(generation, found);
+        if found == Found::Successor {
             self.out.push(Output::Notice(Notice::Successor));
             self.releases.repeat_recent(now);
             self.send_pending_releases(now);
@@ -89,7 +101,7 @@ impl<S> NodeMachine<S> {
         if let Some(lineage) = &reply.server.lineage
             && self.connections.is_current(generation)
         {
-            self.succession.on_lineage(now, lineage);
+            self.succession.on_lineage(now, generation, lineage);
         }
         if reply.confirming() > 0 {
             self.succession.on_confirmed();

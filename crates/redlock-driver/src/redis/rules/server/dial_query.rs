@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::{
-    Cause, ConnectStep, ErrorClass, Instant, Problem, Reply, RestartGuard, RunReport,
+    Cause, ConnectStep, ErrorClass, Instant, Problem, Reply, RestartGuard, RunInfo, RunReport,
 };
 
 use super::replica_count::{CountScope, ReplicaCount};
 use crate::redis::codec::{Greeting, Mark, PackedPipeline, RunReply, ServerState, Support};
+use crate::redis::rules::pipeline::Topology;
 
 /// The queries of one dial. Send its [`commands`](Self::commands), and pass on the result.
 pub(crate) struct DialQuery {
@@ -20,11 +21,12 @@ pub(crate) struct DialQuery {
     /// Any key that the user may access.
     key: Option<Arc<str>>,
     has_guard: bool,
-    is_shard: bool,
+    topology: Topology,
     evictions: EvictionQuery,
     /// `None` if the replicas need no count.
     count: Option<CountScope>,
     was_closed_at_count: bool,
+    has_info_reply: bool,
     on_close: OnClose,
     step: Step,
     server: ServerState,
@@ -89,17 +91,18 @@ impl DialQuery {
     pub(crate) fn new(
         has_guard: bool,
         key: Option<Arc<str>>,
-        is_shard: bool,
+        topology: Topology,
         may_be_proxy: bool,
     ) -> Self {
         Self {
             mark: has_guard.then(Mark::plain),
             key,
             has_guard,
-            is_shard,
+            topology,
             evictions: EvictionQuery::None,
             count: None,
             was_closed_at_count: false,
+            has_info_reply: false,
             on_close: if may_be_proxy {
                 OnClose::TestPeer
             } else {
@@ -121,6 +124,11 @@ impl DialQuery {
     pub(crate) const fn with_count(mut self, scope: CountScope) -> Self {
         self.count = Some(scope);
         self
+    }
+
+    /// Returns whether the peer has replied to `INFO`, if only with an error.
+    pub(crate) const fn has_info_reply(&self) -> bool {
+        self.has_info_reply
     }
 
     /// Returns the commands of the next query, which is sent `now`.
@@ -202,16 +210,16 @@ impl DialQuery {
     }
 
     fn on_failure(&mut self, cause: Cause) -> Result<NextQuery, Cause> {
-        let is_closed = is_closed(&cause);
+        let may_be_proxy = is_closed(&cause) && !self.has_info_reply;
         self.forget_replies();
 
         match self.on_close {
-            OnClose::TestPeer if is_closed => {
+            OnClose::TestPeer if may_be_proxy => {
                 self.on_close = OnClose::IsProxy;
                 self.step = Step::TestPeer(cause.clone());
                 Ok(NextQuery::Reconnect(cause))
             }
-            OnClose::IsProxy if is_closed => {
+            OnClose::IsProxy if may_be_proxy => {
                 self.server.info = Support::Closes;
                 Ok(self.finish(RunReply::Unsupported))
             }
@@ -231,6 +239,7 @@ impl DialQuery {
             return Ok(self.finish(RunReply::Unsupported));
         };
         self.server.add_info(info);
+        self.has_info_reply = true;
 
         if let Reply::Error(error) = last
             && !Mark::is_missing_in(last)
@@ -242,15 +251,39 @@ impl DialQuery {
             return Ok(self.finish(run));
         }
 
-        // The mark of an earlier run may be in the snapshot, so only one counts that names this run.
-        if let Some(mark) = &mut self.mark
-            && self.server.run.as_ref().is_some_and(|it| it.saves_scripts)
-            && let Ok(run) = self.server.run_info()
+        if self.has_guard
+            && let Some(name) = self.name_of_mark()
         {
-            *mark = Mark::of_run(&run.id);
+            self.mark = Some(Mark::of_run(&name));
             return Ok(self.ask(Step::ReadMarkOfRun));
         }
         Ok(self.on_mark(Mark::is_in(last)))
+    }
+
+    /// Returns the id that the mark must name, because the plain one may be older than the event.
+    fn name_of_mark(&self) -> Option<Box<str>> {
+        let run = self.run_info()?;
+        if run.promotion.is_some() {
+            return run.promotion;
+        }
+
+        let saves_scripts = self.server.run.as_ref().is_some_and(|it| it.saves_scripts);
+        saves_scripts.then_some(run.id)
+    }
+
+    /// Returns the run, with the promotion of a server behind a plain URL.
+    ///
+    /// There the client cannot tell which replica will be promoted, so another one may have
+    /// confirmed its writes. Sentinels and a cluster name the candidates.
+    fn run_info(&self) -> Option<RunInfo> {
+        let mut run = self.server.run_info().ok()?;
+        if self.topology == Topology::Standalone
+            && let Some(lineage) = &self.server.lineage
+            && lineage.was_promoted()
+        {
+            run.promotion = Some(Box::from(&**lineage.id()));
+        }
+        Some(run)
     }
 
     /// Returns the run of a server that refuses the mark. Its guard ends by its uptime.
@@ -276,9 +309,9 @@ impl DialQuery {
         }
 
         // An old server needs no guard, so its first acquire must not be refused for lack of the mark.
-        if self.server.run_info().is_ok_and(|run| run.is_old()) {
+        if self.run_info().is_some_and(|run| run.is_old()) {
             self.ask(Step::LeaveMark)
-        } else if self.is_shard && self.key.is_some() {
+        } else if self.topology == Topology::Cluster && self.key.is_some() {
             self.ask(Step::TestCluster)
         } else {
             self.finish_with_run(false)
@@ -297,7 +330,7 @@ impl DialQuery {
 
         let report = RunReport {
             asked_at: self.asked_at,
-            info: self.server.run_info().ok(),
+            info: self.run_info(),
             is_marked,
         };
         self.ask_about_evictions(RunReply::Known(report, Some(mark)))

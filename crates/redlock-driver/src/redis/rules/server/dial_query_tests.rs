@@ -44,7 +44,7 @@ fn play(
 }
 
 fn guarded() -> DialQuery {
-    DialQuery::new(true, Some("k".into()), false, true)
+    DialQuery::new(true, Some("k".into()), Topology::Standalone, true)
 }
 
 fn report(greeting: Result<Greeting, Cause>) -> RunReport {
@@ -81,7 +81,7 @@ fn one_round_trip_shows_the_run_and_its_mark() {
 
 #[test]
 fn node_without_a_guard_asks_only_for_info() {
-    let query = DialQuery::new(false, None, false, true);
+    let query = DialQuery::new(false, None, Topology::Standalone, true);
     let (sent, greeting) = play(query, [Ok(vec![info("role:master")])]);
 
     assert_eq!(sent, ["INFO"]);
@@ -123,7 +123,7 @@ fn shard_is_unavailable_only_while_its_whole_cluster_is_down() {
         ("The cluster is down", true),
         ("Hash slot not served", false),
     ] {
-        let query = DialQuery::new(true, Some("k".into()), true, true);
+        let query = DialQuery::new(true, Some("k".into()), Topology::Cluster, true);
         let results = [
             vec![info(YOUNG), no_mark()],
             vec![error("CLUSTERDOWN", message)],
@@ -171,7 +171,7 @@ fn peer_is_a_proxy_if_it_closes_at_the_query_and_replies_to_a_script() {
 
 #[test]
 fn peer_that_has_replied_before_is_not_tested() {
-    let query = DialQuery::new(true, None, false, false);
+    let query = DialQuery::new(true, None, Topology::Standalone, false);
     let (sent, greeting) = play(query, [Err(closed())]);
 
     assert_eq!(sent, ["INFO EVALSHA"]);

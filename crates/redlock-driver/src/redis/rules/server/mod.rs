@@ -34,6 +34,8 @@ pub(super) struct KnownServer {
     wait_from: Instant,
     /// From when a dial asks a peer again that has closed the connection at its query.
     dial_query_from: Instant,
+    has_replied_to_info: bool,
+    has_had_replica: bool,
 }
 
 impl KnownServer {
@@ -46,6 +48,15 @@ impl KnownServer {
     pub(super) const fn on_dialled(&mut self) {
         self.info_from = Instant::EPOCH;
         self.wait_from = Instant::EPOCH;
+    }
+
+    pub(super) const fn on_info_reply(&mut self) {
+        self.has_replied_to_info = true;
+    }
+
+    /// Returns whether the peer may be a proxy that closes its connections at `INFO`.
+    pub(super) const fn may_be_proxy(&self) -> bool {
+        !self.has_replied_to_info
     }
 
     /// Takes the reply to a query.
@@ -62,7 +73,15 @@ impl KnownServer {
         if reply.info == Support::Closes {
             self.dial_query_from = now.saturating_add(RETRY_INTERVAL);
         }
+        if let Some(list) = &reply.replication {
+            self.has_had_replica |= !list.online.is_empty();
+        }
         self.state.update(reply);
+    }
+
+    /// Returns whether any server of this node has had a replica online.
+    pub(super) const fn has_had_replica(&self) -> bool {
+        self.has_had_replica
     }
 
     /// Returns from when `INFO` may follow requests. A dial must try it first, because some proxies

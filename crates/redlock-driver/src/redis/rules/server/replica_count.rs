@@ -2,7 +2,8 @@
 //!
 //! From Redis 7.2 on, a `WAIT` covers only the writes of its own connection. So on a new one it
 //! counts all replicas that are online, at once. On earlier versions it covers the writes of all
-//! clients, and a replica counts only after it has been asked to acknowledge these.
+//! clients, and a replica counts only after it has been asked to acknowledge these. So it is on
+//! Upstash, which reports a later version, and has no section on replication in its `INFO`.
 
 use std::time::Duration;
 
@@ -76,14 +77,18 @@ impl ReplicaCount {
     /// Adds the replies to what is known of the server. Returns the next query, if there is one.
     pub(super) fn on_replies(self, replies: &[Reply], server: &mut ServerState) -> Option<Self> {
         let wait = replies.last()?;
-        server.wait = Support::of_wait(wait);
+        server.add_wait(wait);
         let Reply::Int(count) = *wait else {
             return None;
         };
         let count = usize::try_from(count).unwrap_or(0);
 
+        // The version says how `WAIT` works only on Redis itself, whose `INFO` tells the role.
+        let is_other_product = server.info == Support::Works && server.replication.is_none();
+        let has_counted_all = !is_other_product && replies.first().is_some_and(counts_all);
+
         let source = match self {
-            Self::Quick { .. } if replies.first().is_some_and(counts_all) => ListSource::Counted,
+            Self::Quick { .. } if has_counted_all => ListSource::Counted,
             Self::Quick { may_wait: true } if count == 0 => return Some(Self::Waiting),
             Self::Quick { .. } | Self::Waiting => ListSource::PartlyCounted,
         };

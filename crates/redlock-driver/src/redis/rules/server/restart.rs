@@ -20,6 +20,8 @@ pub(crate) struct RestartState {
     run: RunState,
     /// The current connection has not replaced one that still worked.
     follows_outage: bool,
+    /// A replica that lacks writes may have taken the place of the previous connection's server.
+    may_follow_failover: bool,
     /// Set from a restart until it is logged, at the end of its guard.
     restores: Option<RestoreCount>,
     /// The key of a recent request.
@@ -51,6 +53,7 @@ impl RestartState {
                 RunState::Off
             },
             follows_outage: false,
+            may_follow_failover: false,
             restores: None,
             key: None,
         }
@@ -71,7 +74,9 @@ impl RestartState {
         self.key.as_ref()
     }
 
-    pub(crate) const fn on_dialled(&mut self, follows_outage: bool) {
+    pub(crate) const fn on_dialled(&mut self, follows_outage: bool, may_follow_failover: bool) {
+        self.may_follow_failover |= may_follow_failover;
+
         // A connection to a server that is loading does not end an outage.
         self.follows_outage = follows_outage || matches!(self.run, RunState::Unavailable(_));
     }
@@ -104,6 +109,13 @@ impl RestartState {
             RunReply::Known(report, mark) => {
                 let follows_outage = mem::take(&mut self.follows_outage);
                 change = self.guard.observe(now, &report, follows_outage);
+
+                // Without a run id, only the reply to a renewal shows what the server has.
+                let may_be_other =
+                    mem::take(&mut self.may_follow_failover) && report.info.is_none();
+                if change == RunChange::None && may_be_other {
+                    change = RunChange::Other;
+                }
 
                 // The uptime has whole seconds, so the client's own wait may end sooner.
                 let has_waited = self.guard.mark_at().is_some_and(|at| asked_at >= at);

@@ -5,6 +5,7 @@
 //! last replica, the node *looks*: it dials again, because the address may lead to another primary
 //! by then. It grants nothing during a *pause*, in which the address has the time to follow.
 
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,14 +17,27 @@ use crate::redis::rules::pipeline::Hold;
 /// What a node knows of the replicas and the predecessor of its primary.
 #[derive(Default)]
 pub(crate) struct Succession {
-    /// The primary of the current connection, and when it has reported this.
-    primary: Option<(Lineage, Instant)>,
+    primary: Option<KnownPrimary>,
+    /// Since when dials have found only a predecessor of that primary, and needed another server.
+    refusing_since: Option<Instant>,
     replica: Replica,
     search: Option<Search>,
     /// When to ask whether the replica is still there, because it may lack a release.
     check_at: Option<Instant>,
     /// The connections before this generation lead to a primary that is replaced.
     current_from: u64,
+}
+
+/// The last primary that the node has used.
+struct KnownPrimary {
+    lineage: Lineage,
+    reported_at: Instant,
+    /// The last connection to it.
+    generation: u64,
+    /// When the last command was sent that it has replied to.
+    served_at: Instant,
+    /// It has since said that it is a replica.
+    is_demoted: bool,
 }
 
 /// Whether any replica follows the primary, as far as this node has seen.
@@ -51,11 +65,14 @@ pub(crate) enum Found {
     Same,
     /// A primary that the current one has replaced.
     Predecessor,
+    /// The same, or the current one after a restart.
+    YoungRival,
     /// A primary that has replaced the current one.
     Successor,
     /// Another primary, to which the address has been moved.
     Other,
-    /// No primary, or one that does not tell where it comes from.
+    Replica,
+    /// A server that does not tell where it comes from, or the first one.
     Unknown,
 }
 
@@ -92,7 +109,7 @@ impl Succession {
 
     /// Returns whether the primary has a replica, or has had one.
     pub(crate) fn is_replicated(&self) -> bool {
-        let has_backlog = self.primary.as_ref().is_some_and(|it| it.0.has_backlog());
+        let has_backlog = self.lineage().is_some_and(Lineage::has_backlog);
         self.replica != Replica::NeverSeen || has_backlog
     }
 
@@ -130,20 +147,30 @@ impl Succession {
 
     /// Compares the server of a new connection with the current primary.
     pub(crate) fn compare(&self, now: Instant, greeting: Option<&Greeting>) -> Found {
+        if greeting.is_some_and(|it| it.server.is_replica() == Some(true)) {
+            return Found::Replica;
+        }
+
         let found = greeting.and_then(|it| it.server.lineage.as_ref());
-        let (Some((current, reported_at)), Some(found)) = (&self.primary, found) else {
+        let (Some(primary), Some(found)) = (&self.primary, found) else {
             return Found::Unknown;
         };
-        let current = current.after(now.saturating_since(*reported_at));
+        let current = primary
+            .lineage
+            .after(now.saturating_since(primary.reported_at));
 
         // Without the sign of a failover, a younger server is one to which the user has moved.
         let may_have_returned = current.was_promoted() && greeting.is_some_and(may_be_replaced);
-        let is_young_rival = may_have_returned && found.is_young() && current.replaces(found);
+        let has_just_started = found.is_young() && !found.was_promoted();
+        let is_young_rival = may_have_returned && has_just_started && current.replaces(found);
+        let has_run_beside = found.has_run_for(now.saturating_since(primary.served_at));
 
         if found.id() == current.id() {
             Found::Same
-        } else if current.succeeds(found) || is_young_rival {
+        } else if current.succeeds(found) || (is_young_rival && has_run_beside) {
             Found::Predecessor
+        } else if is_young_rival {
+            Found::YoungRival
         } else if found.was_promoted() {
             Found::Successor
         } else {
@@ -155,24 +182,58 @@ impl Succession {
 /// Inputs.
 impl Succession {
     /// Notes that the connection of this generation leads to another server than the earlier ones.
-    /// If `is_failover`, their replies count no more.
-    pub(crate) fn on_other_server(&mut self, generation: u64, is_failover: bool) {
-        let current_from = if is_failover || self.is_paused() {
+    /// After a failover, their replies count no more.
+    pub(crate) fn on_other_server(&mut self, generation: u64, found: Found) {
+        let current_from = if found == Found::Successor || self.is_paused() {
             generation
         } else {
             self.current_from
         };
 
-        *self = Self {
-            current_from,
-            ..Self::default()
-        };
+        let earlier = mem::take(self);
+        self.current_from = current_from;
+
+        // The address may lead to a replica, and then to an old primary.
+        if found == Found::Replica {
+            self.primary = earlier.primary;
+            self.refusing_since = earlier.refusing_since;
+        }
+    }
+
+    /// Notes that a dial has found only a predecessor. Returns whether the node must not use that.
+    ///
+    /// The operator may have returned to it, so the refusal ends after some time, or when the current
+    /// primary has become a replica.
+    pub(crate) fn refuse_predecessor(&mut self, now: Instant) -> bool {
+        let since = *self.refusing_since.get_or_insert(now);
+        let is_demoted = self.primary.as_ref().is_some_and(|it| it.is_demoted);
+        !is_demoted && now.saturating_since(since) < MAX_REFUSAL
+    }
+
+    /// Notes that a dial has found the current primary.
+    pub(crate) const fn on_found_again(&mut self) {
+        self.refusing_since = None;
+    }
+
+    /// Notes a reply on this connection, to a command that was sent at `sent_at`.
+    #[inline]
+    pub(crate) fn on_served(&mut self, generation: u64, sent_at: Instant) {
+        if let Some(primary) = self.primary_of(generation) {
+            primary.served_at = sent_at;
+        }
+    }
+
+    /// Notes that the server of this connection is a replica.
+    pub(crate) fn on_replica(&mut self, generation: u64) {
+        if let Some(primary) = self.primary_of(generation) {
+            primary.is_demoted = true;
+        }
     }
 
     /// Takes what the server of the current connection says about its predecessor.
-    pub(crate) fn on_lineage(&mut self, now: Instant, lineage: &Lineage) {
-        match &self.primary {
-            Some((earlier, _)) if earlier.id() == lineage.id() => {
+    pub(crate) fn on_lineage(&mut self, now: Instant, generation: u64, lineage: &Lineage) {
+        match self.lineage() {
+            Some(earlier) if earlier.id() == lineage.id() => {
                 // A replica may have joined and been promoted while the node was idle. At a server
                 // that has never had one, a sync is more likely a backup.
                 let has_had_replica = self.replica == Replica::Lost || lineage.was_promoted();
@@ -185,7 +246,14 @@ impl Succession {
                 self.search = None;
             }
         }
-        self.primary = Some((lineage.clone(), now));
+
+        self.primary = Some(KnownPrimary {
+            lineage: lineage.clone(),
+            reported_at: now,
+            generation,
+            served_at: now,
+            is_demoted: false,
+        });
     }
 
     /// Takes a list of replicas. `is_confirming` says that writes still wait for one of them.
@@ -261,7 +329,17 @@ impl Succession {
     }
 
     fn id(&self) -> Option<&Arc<str>> {
-        self.primary.as_ref().map(|(lineage, _)| lineage.id())
+        self.lineage().map(Lineage::id)
+    }
+
+    fn lineage(&self) -> Option<&Lineage> {
+        self.primary.as_ref().map(|primary| &primary.lineage)
+    }
+
+    #[inline]
+    fn primary_of(&mut self, generation: u64) -> Option<&mut KnownPrimary> {
+        let primary = self.primary.as_mut();
+        primary.filter(|it| it.generation == generation)
     }
 }
 
@@ -292,6 +370,10 @@ const MAX_LOOK_TIME: Duration = Duration::from_millis(500);
 
 /// After this time, the replacement of old connections is soon enough.
 const SEARCH_TIME: Duration = Duration::from_secs(15);
+
+/// For how long a node refuses an old primary. Sentinels demote that within 20 s. An operator's return
+/// to it takes this time and the life of one connection, which is under a minute.
+const MAX_REFUSAL: Duration = Duration::from_secs(25);
 
 /// Under traffic, a replica confirms a later write within this time, and no check is needed.
 const CHECK_DELAY: Duration = Duration::from_millis(900);

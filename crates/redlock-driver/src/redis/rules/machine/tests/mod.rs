@@ -170,7 +170,7 @@ impl Node {
         self.swap_servers();
 
         let greeting = self.machine.dial_query(now).map(|query| self.greet(query));
-        if self.machine.keeps_connection(now, greeting.as_ref()) {
+        if self.machine.decline_connection(now, greeting.as_ref()) {
             return self.swap_servers();
         }
         self.other = None;

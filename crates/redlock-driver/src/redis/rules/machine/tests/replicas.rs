@@ -204,9 +204,41 @@ fn permission_that_is_granted_later_counts_from_the_next_dial() {
 #[test]
 fn first_write_after_a_promotion_on_the_same_connection_is_confirmed() {
     let mut node = Node::new("role:slave");
-    node.call(delete(1, 0)).unwrap();
+    node.call(delete(1, 0)).unwrap_err();
 
     node.server.set(&format!("role:master {REPLICA}"));
     assert_eq!(node.call(set(1, 0)), Ok(Reply::Ok));
     assert_eq!(node.server.take_count("WAIT"), 1);
+}
+
+#[test]
+fn writable_replica_gets_reads_and_no_write() {
+    for has_info in [true, false] {
+        let mut node = Node::new("role:slave");
+        let refusal = error("ERR WAIT cannot be used with replica instances.");
+        node.server.replies.insert("WAIT", refusal);
+        if !has_info {
+            node.server.refuse("INFO");
+        }
+
+        for number in 1..=2 {
+            let fault = node.call(set(number, 0)).unwrap_err();
+            assert_eq!(fault.cause().code(), Some("READONLY"));
+        }
+        node.call(Request::read("lock".into(), node.now())).unwrap();
+
+        assert_eq!(node.server.take_count("SET"), 0);
+        assert!(node.dials > 1);
+    }
+}
+
+#[test]
+fn write_does_not_count_if_the_query_behind_it_shows_a_replica() {
+    let mut node = Node::new("");
+    node.call(set(1, 0)).unwrap();
+
+    node.server.set("role:slave");
+    node.pass(10_000);
+    let fault = node.call(set(2, 10_000)).unwrap_err();
+    assert!(matches!(fault, Fault::Unknown(cause) if cause.code() == Some("READONLY")));
 }

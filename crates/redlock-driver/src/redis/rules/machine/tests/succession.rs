@@ -22,6 +22,14 @@ fn without_replica() -> Node {
     node
 }
 
+/// Returns a node whose server has been a primary for long enough to grant leases.
+fn after_guard(fields: &str) -> Node {
+    let mut node = Node::new(fields);
+    node.call(delete(1, 0)).unwrap();
+    node.pass(2_000);
+    node
+}
+
 fn requested_extension() -> Request {
     Request {
         is_requested_extension: true,
@@ -99,7 +107,7 @@ fn grant_that_has_waited_for_a_silent_replica_counts_unless_there_is_a_successor
 #[test]
 fn replica_that_has_come_and_gone_while_the_node_was_idle_counts_as_lost() {
     for (primary, is_lost) in [(PROMOTED, true), (PRIMARY, false)] {
-        let mut node = Node::new(primary);
+        let mut node = after_guard(primary);
         node.call(set(1, 0)).unwrap();
 
         node.server.set("sync_full:1");
@@ -144,6 +152,7 @@ fn successor_gets_the_last_release_and_not_the_extension_that_has_waited() {
     assert_eq!(node.notices, [Notice::Protection(ended), Notice::Successor]);
     assert_eq!(node.server.take_count("EVAL"), 1);
 
+    node.pass(2_000);
     assert_eq!(node.call(set(3, 0)), Ok(Reply::Ok));
 }
 
@@ -161,7 +170,7 @@ fn successor_gets_a_release_that_no_call_has_followed() {
 fn promoted_primary_is_not_left_for_the_old_one() {
     let returned = "run_id:third master_replid:third master_replid2:000 uptime_in_seconds:3";
     for old in [PRIMARY, returned] {
-        let mut node = Node::new(PROMOTED);
+        let mut node = after_guard(PROMOTED);
         node.call(set(1, 0)).unwrap();
 
         node.other = Some(Node::new(old).server);
@@ -172,6 +181,63 @@ fn promoted_primary_is_not_left_for_the_old_one() {
         assert_eq!(node.dials, 2, "{old}");
         assert_eq!(node.server.fields["run_id"], "new", "{old}");
     }
+}
+
+#[test]
+fn old_primary_is_refused_for_25_s_also_without_another_connection() {
+    let mut node = Node::new(PROMOTED);
+    node.call(extend(1, 0)).unwrap();
+
+    node.server = Node::new(PRIMARY).server;
+    node.server.hangs_up = true;
+    for _ in 0..25 {
+        node.call(set(2, 0)).unwrap_err();
+        node.pass(1_000);
+    }
+    assert_eq!(node.server.take_count("SET"), 0);
+
+    // A node that is down dials after a request.
+    node.call(set(2, 0)).unwrap_err();
+    node.pass(1_000);
+    assert_eq!(node.call(set(3, 0)), Ok(Reply::Ok));
+}
+
+#[test]
+fn old_primary_is_used_at_once_if_the_promoted_one_is_a_replica_again() {
+    let mut node = Node::new(PROMOTED);
+    node.call(extend(1, 0)).unwrap();
+
+    node.other = Some(Node::new(PRIMARY).server);
+    node.server.replies.insert("EVALSHA", error("READONLY no"));
+    assert_matches!(node.call(extend(1, 0)), Ok(Reply::Error(_)));
+    assert_eq!(node.call(set(2, 0)), Ok(Reply::Ok));
+}
+
+#[test]
+fn promoted_primary_that_restarts_is_not_taken_for_the_old_one() {
+    let mut node = Node::new(PROMOTED);
+    node.call(extend(1, 0)).unwrap();
+
+    node.server.restart();
+    node.server.set("master_replid:third master_replid2:000");
+    node.call(extend(1, 0)).unwrap_err();
+    assert_eq!(node.call(extend(1, 0)), Ok(Reply::Int(1)));
+}
+
+#[test]
+fn promoted_server_has_a_guard_also_if_it_was_known_as_a_replica() {
+    let mut node = Node::new("run_id:new role:slave");
+    node.call(set(1, 0)).unwrap_err();
+
+    node.server.set(&format!("role:master {PROMOTED}"));
+    let refused = node.call(set(2, 0)).unwrap_err();
+    assert_eq!(refused.cause().problem(), Problem::Starting);
+
+    node.pass(2_000);
+    assert_eq!(node.call(set(3, 0)), Ok(Reply::Ok));
+
+    let mut later = Node::on(node.server, NodeSettings::default());
+    assert_eq!(later.call(set(4, 0)), Ok(Reply::Ok));
 }
 
 #[test]

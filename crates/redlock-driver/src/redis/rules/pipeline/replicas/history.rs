@@ -310,8 +310,8 @@ impl ReplicaHistory {
         let patience = match replica.progress {
             Progress::Loading => LOADING_PATIENCE,
             _ if has_prompt_replica => PATIENCE_BESIDE_PROMPT,
-            // A replica that loads answers too, so only this time tells it from one that is cut off.
-            Progress::BeganEmpty if answers => MISSED_ACK,
+            // A replica that loads answers too, which tells it from one that is cut off.
+            Progress::BeganEmpty if answers => LOADING_PATIENCE,
             Progress::BeganEmpty | Progress::At(_) | Progress::Unknown => PATIENCE,
         };
         let has_waited = !replica.has_caught_up && now.saturating_since(since) >= patience;
@@ -442,6 +442,11 @@ impl ReplicaHistory {
         self.replicas.iter().all(works)
     }
 
+    /// Returns whether the other history is known to be of the same server.
+    pub(super) fn has_stream_of(&self, other: &Self) -> bool {
+        self.stream.is_some() && self.stream == other.stream
+    }
+
     /// Returns whether lists show how far each replica has come.
     pub(super) const fn has_offsets(&self) -> bool {
         self.offset.is_some()
@@ -553,8 +558,9 @@ const PATIENCE: Duration = Duration::from_secs(7);
 /// The same while another replica confirms, so that a crash of the primary loses nothing.
 const PATIENCE_BESIDE_PROMPT: Duration = Duration::from_secs(1);
 
-/// A replica that has only reconnected is at the offset 0 too, but answers a `WAIT` in this time.
-const LOADING_PATIENCE: Duration = Duration::from_millis(300);
+/// A replica that has just joined is at the offset 0 too. Its primary sends it no write before its
+/// first acknowledgement, which comes within a second.
+const LOADING_PATIENCE: Duration = Duration::from_millis(1_300);
 
 /// A replica that works acknowledges each second.
 const MISSED_ACK: Duration = Duration::from_secs(2);

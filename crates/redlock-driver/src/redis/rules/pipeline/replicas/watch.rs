@@ -94,6 +94,19 @@ impl ReplicaWatch {
         self.history = history;
     }
 
+    /// Takes over which replicas an earlier connection has ruled out, if it has the same server.
+    pub(crate) fn follow(&mut self, earlier: &Self) {
+        if !self.history.has_stream_of(&earlier.history) {
+            return;
+        }
+
+        self.history.clone_from(&earlier.history);
+        self.left_out.clone_from(&earlier.left_out);
+        if !earlier.is_confirming() {
+            self.state = State::Alone;
+        }
+    }
+
     pub(crate) const fn history(&self) -> &ReplicaHistory {
         &self.history
     }

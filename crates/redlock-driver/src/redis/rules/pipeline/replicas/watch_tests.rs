@@ -176,14 +176,16 @@ fn cluster(millis: u64, replicas: Option<usize>) -> Supervisor<'static> {
 const CUT_OFF: Supervisor<'static> = Supervisor::Cluster(None);
 
 #[test]
-fn replica_that_loads_is_ruled_out_at_once_in_each_deployment() {
+fn replica_that_loads_is_ruled_out_once_it_could_have_joined_in_each_deployment() {
     for supervisor in [PLAIN, SENTINELS, CUT_OFF] {
         let loading = || list(&[("first:1", 0, 0)]);
         let mut connection = Connection::new(loading(), supervisor);
 
         connection.write(10_000, Reply::Int(0), loading(), supervisor);
         assert!(!connection.counts());
-        connection.write(10_300, Reply::Int(0), loading(), supervisor);
+        connection.write(11_200, Reply::Int(0), loading(), supervisor);
+        assert!(!connection.counts());
+        connection.write(11_300, Reply::Int(0), loading(), supervisor);
         assert!(connection.counts());
     }
 }
