@@ -98,7 +98,7 @@ pub(crate) async fn check_after_faults(
     end_faults(world).await;
     world.state().check_no_key_is_left();
 
-    pause(scenario.restart_guard.unwrap_or(0)).await;
+    outwait_long_guard(world, &open).await;
     (0..scenario.nodes).for_each(|node| world.state().remove_locks(node));
 
     for (client, manager) in open.iter().take(4) {
@@ -119,6 +119,23 @@ pub(crate) async fn check_after_faults(
         }
     }
     check_no_leak(world).await;
+}
+
+/// Waits until each server votes for these managers.
+async fn outwait_long_guard(world: &World, open: &[(usize, Manager<Simulated>)]) {
+    let scenario = &world.scenario;
+    let Some(guard) = scenario.restart_guard else {
+        return;
+    };
+
+    // At a promoted server, the guard of a client begins with its first connection.
+    if scenario.has_replicas {
+        for (_, manager) in open {
+            _ = manager.holder(scenario.resources[0]).await;
+        }
+        pause(BACKGROUND_PAUSE).await;
+    }
+    pause(guard).await;
 }
 
 /// Checks that no task and no connection stays. All managers must be gone.

@@ -11,6 +11,8 @@ use crate::choices::{Choices, Millis, duration};
 use crate::clients::steady::Habit;
 use crate::coverage::{changed_settings, listed};
 use crate::defaults::faults::{FaultGroup, ServerFault};
+use crate::defaults::mixed::Cure;
+use crate::world::follower::Follower;
 use crate::world::replica::REPLICATION_TIMEOUT;
 use crate::world::sentinel::SentinelAccess;
 use crate::world::slowness::Slowness;
@@ -43,6 +45,11 @@ pub(crate) struct Scenario {
     pub(crate) has_replicas: bool,
     /// With `has_replicas`, each server has another one, which must confirm too. It is never behind, and never promoted.
     pub(crate) has_second_replica: bool,
+    pub(crate) follower: Option<Follower>,
+    /// Replicas have `replica-read-only no`.
+    pub(crate) has_writable_replicas: bool,
+    /// The servers undo this cure, to show that a check depends on it.
+    pub(crate) lacks: Option<Cure>,
     /// After this silence a primary drops a replica: its `repl-timeout`.
     pub(crate) replication_timeout: Millis,
     /// Otherwise the user may not send `INFO`.
@@ -221,6 +228,9 @@ impl Scenario {
             restart_guard,
             has_replicas,
             has_second_replica: seed % 20 >= 10,
+            follower: None,
+            has_writable_replicas: false,
+            lacks: None,
             replication_timeout: REPLICATION_TIMEOUT,
             has_info: true,
             has_scripts,
@@ -406,6 +416,8 @@ impl fmt::Display for Scenario {
             writeln!(f, "default settings, {group:?}: {:?}", self.server_faults)?;
             let (second, info) = (self.has_second_replica, self.has_info);
             writeln!(f, "second replica: {second}, INFO: {info}")?;
+            let (follower, writable) = (self.follower, self.has_writable_replicas);
+            writeln!(f, "follower: {follower:?}, writable replicas: {writable}")?;
         }
         writeln!(f, "{:?}", self.slowness)?;
         for (

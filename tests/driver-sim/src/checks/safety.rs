@@ -227,7 +227,13 @@ impl State {
         if command.is_restore {
             let message =
                 format_args!("server {server} has not restarted, and is to restore {name}");
-            return self.require("guard", self.servers[server].started_at.is_some(), message);
+
+            // Without `INFO`, a promotion looks like a restart. And a restore follows a slot that moves.
+            let may_be_redirected = self.scenario.is_cluster && self.has_lost_data();
+            let seems_restarted = self.servers[server].started_at.is_some()
+                || !self.scenario.has_info
+                || may_be_redirected;
+            return self.require("guard", seems_restarted, message);
         }
         if let (Some(guard), Some(started_at)) =
             (self.scenario.restart_guard, self.servers[server].started_at)

@@ -11,7 +11,7 @@ use crate::coverage::Situation;
 use crate::defaults::faults::FaultGroup;
 use crate::scenario::ConnectionKind;
 use crate::world::history::{Executed, Role, Short};
-use crate::world::state::State;
+use crate::world::state::{Server, State};
 
 impl State {
     pub(crate) fn check_not_acquired(&mut self, call: &Call, error: &Error) {
@@ -168,7 +168,7 @@ impl State {
                     } else {
                         &self.servers[node..=node]
                     };
-                    servers.iter().any(|it| it.started_at.is_some())
+                    servers.iter().any(Server::may_have_guard)
                         && self.is_disturbed(client, node, since)
                 }
                 CauseKind::NotReplicated => {

@@ -72,6 +72,11 @@ impl FaultGroup {
         Self::Memory,
     ];
 
+    /// Returns the number of the scenario that has this group, when the groups take their turns.
+    pub(super) const fn number_in_round(self, round: u64) -> u64 {
+        round * Self::ALL.len() as u64 + self as u64
+    }
+
     /// Returns the faults of this group that a scenario can have.
     pub(super) fn faults(self, deployment: Deployment, workload: Workload) -> Vec<ServerFault> {
         let all = ServerFault::ALL.iter().copied();
@@ -83,7 +88,7 @@ impl FaultGroup {
 }
 
 impl ServerFault {
-    const fn group(self) -> FaultGroup {
+    pub(super) const fn group(self) -> FaultGroup {
         match self {
             Self::RestartWithData | Self::RestartEmpty | Self::RestartFromSnapshot => {
                 FaultGroup::Restarts
@@ -145,7 +150,7 @@ pub(crate) async fn disturb_server(world: &World, choices: &mut Choices) {
 }
 
 /// Plays a fault. Returns when the clients are protected against another one.
-async fn play(world: &World, fault: ServerFault, choices: &mut Choices) {
+pub(super) async fn play(world: &World, fault: ServerFault, choices: &mut Choices) {
     let longest = choices.one_of(&[1, 4, 25]) * world.scenario.timeout;
     let span = choices.within(1..=longest);
     let server = world.state().primary();

@@ -4,6 +4,7 @@
 pub(crate) mod faults;
 mod fixed;
 pub(crate) mod gaps;
+pub(crate) mod mixed;
 mod protections;
 
 use redlock_core::Config;

@@ -41,9 +41,14 @@ fn check_two_holders(fault: ServerFault, settings: ConfigBuilder) {
             let (scenario, _) = deployment.random_scenario(*seed, Workload::Locks);
             scenario.server_faults.first() == Some(&fault)
         };
+        // Behind a plain URL, the guard of the promoted server lets the holder hear of its loss first.
+        let check = match (deployment, fault) {
+            (Deployment::Plain, ServerFault::Failover) => "lost",
+            _ => "exclusion",
+        };
         let has_two_holders = |seed: &u64| {
             let report = run(deployment, *seed, &unprotected);
-            report.failed_checks.contains("exclusion")
+            report.failed_checks.contains(check)
         };
 
         let Some(seed) = (0..SEEDS).filter(begins_with_fault).find(has_two_holders) else {

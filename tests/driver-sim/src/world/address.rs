@@ -4,10 +4,13 @@
 
 use redlock_core::{MemoryNode, Token};
 
+use super::link::{Link, SentCommand};
+use super::protocol::Script;
 use super::replica::ReplicaState;
 use super::sentinel::FORMER;
 use super::state::State;
 use crate::choices::Millis;
+use crate::defaults::mixed::Cure;
 
 /// Where the address leads new connections. Open ones stay where they are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,6 +64,23 @@ impl State {
     pub(crate) fn has_used_former(&self, client: usize) -> bool {
         let mut links = self.links.iter().filter(|it| it.client == client);
         links.any(|it| it.has_served && self.is_former_behind_address(it.server))
+    }
+
+    /// Returns whether a client uses a connection that is older than this.
+    pub(crate) fn has_link_older_than(&self, age: Millis) -> bool {
+        self.links.iter().any(|it| {
+            let is_open = !it.is_silent && !it.closed_by_client;
+            is_open && it.kind.has_timeout() && it.has_served && it.opened_at + age < self.now
+        })
+    }
+
+    /// Returns whether a client has an open connection to a server that is not the current primary.
+    pub(crate) fn is_connected_to_former(&self, client: usize) -> bool {
+        let mut links = self.links.iter().filter(|it| it.client == client);
+        links.any(|it| {
+            let is_open = !it.is_silent && !it.closed_by_client;
+            is_open && it.kind.has_timeout() && self.is_former_behind_address(it.server)
+        })
     }
 
     /// Returns whether a client has an open connection to the current primary that it has used.
@@ -145,6 +165,59 @@ impl State {
         self.set_routing(Routing::Former);
     }
 
+    /// Promotes a replica that is cut off, so the old primary lists it as silent. The address follows
+    /// at once.
+    pub(crate) fn promote_cut_off_replica(&mut self, until: Millis) {
+        self.promote_beside_primary(until);
+        self.set_routing(Routing::Current);
+
+        let replica = &mut self.servers[FORMER].replica;
+        replica.begin_fault(ReplicaState::Frozen, self.now, Millis::MAX);
+        self.expect_late_confirmations(until);
+    }
+
+    /// Makes the old primary a replica that keeps its connections, as `REPLICAOF` does.
+    pub(crate) fn demote_without_closing(&mut self) {
+        self.note(format_args!(
+            "node {FORMER} is a replica, and closes nothing"
+        ));
+        self.servers[FORMER].read_only_until = Millis::MAX;
+    }
+
+    /// Lets the address lead to a replica too, as a Service over all pods does.
+    pub(crate) fn expose_replica(&mut self, routing: Routing) {
+        self.copy_to_former();
+        self.servers[FORMER].lineage.become_replica();
+        self.demote_without_closing();
+        self.set_routing(routing);
+    }
+
+    /// Keeps an extension that an old primary has executed, in a run without the cure for that.
+    pub(super) fn note_unconfirmed_extension(&mut self, link: usize, command: &SentCommand) {
+        let is_needed = self.scenario.lacks == Some(Cure::NoResentExtension);
+        if is_needed
+            && self.is_former_behind_address(self.links[link].server)
+            && Script::of(&command.words) == Some(Script::Extend)
+        {
+            self.links[link]
+                .unconfirmed_extensions
+                .push(command.clone());
+        }
+    }
+
+    /// Executes those extensions at the current primary, as a client would that sends them again
+    /// when it gives up their link.
+    pub(super) fn resend_extensions(&mut self, link: usize) {
+        let client = self.links[link].client;
+        for command in std::mem::take(&mut self.links[link].unconfirmed_extensions) {
+            let is_current = |it: &Link| it.client == client && it.server == 0;
+            if let Some(current) = self.links.iter().rposition(is_current) {
+                self.execute(current, &command);
+                self.links[current].has_written = false;
+            }
+        }
+    }
+
     /// Crashes the primary. The address refuses connections until this time.
     pub(crate) fn crash_behind_address(&mut self, until: Millis) {
         self.note(format_args!(
@@ -160,7 +233,6 @@ impl State {
     /// Promotes the replica. It has no replica of its own until this time.
     pub(crate) fn promote_without_replica(&mut self, until: Millis) {
         self.fail_over(0);
-        self.servers[0].lineage.move_to_other_process();
 
         let (now, span) = (self.now, until - self.now);
         self.servers[FORMER]

@@ -1,9 +1,7 @@
 //! Gives a server a memory limit, which the keys of an application fill.
 
 use redlock_core::Pttl;
-use redlock_tests::harness::bulk;
 
-use super::protocol::{Script, digest};
 use super::state::State;
 use crate::defaults::faults::GUARD;
 
@@ -15,8 +13,6 @@ pub(crate) struct Cache {
     /// How much of the limit the application uses, in percent.
     percent_used: u64,
     evicted_keys: u64,
-    /// The digests of the marks of counts in the script cache.
-    marks: Vec<String>,
 }
 
 /// Which keys a full server evicts.
@@ -75,25 +71,6 @@ impl State {
         if is_new {
             self.expect_delays(self.now + GUARD + self.scenario.timeout);
         }
-    }
-
-    /// Leaves the mark of a count of evictions with `EVAL`, or reads it with `EVALSHA`.
-    pub(super) fn run_eviction_mark(&mut self, link: usize, command: &str, script: &str) -> String {
-        let server = &mut self.servers[self.links[link].server];
-
-        // Faults clear the list of all scripts.
-        if !server.scripts.contains(&Script::EvictionMark) {
-            server.scripts.push(Script::EvictionMark);
-            server.cache.marks.clear();
-        }
-
-        if command == "EVAL" {
-            server.cache.marks.push(digest(script));
-        } else if !server.cache.marks.iter().any(|mark| mark == script) {
-            return "-NOSCRIPT No matching script. Please use EVAL.\r\n".to_owned();
-        }
-        self.count(Script::EvictionMark.name());
-        bulk("redlock: evicted")
     }
 
     /// Makes each server a cache with room.

@@ -42,6 +42,10 @@ impl State {
             self.on_evictions_reported(link);
         }
 
+        if sections.contains(&"server") {
+            self.on_run_reported(link);
+        }
+
         let server = self.links[link].server;
         let texts = sections.iter().map(|section| match *section {
             "server" => self.server_section(server),
@@ -71,7 +75,7 @@ impl State {
 
         // Redis subtracts two readings of a clock of whole seconds.
         let uptime = match server.started_at {
-            Some(at) => self.now / 1_000 - at / 1_000,
+            Some(at) => (self.now / 1_000).saturating_sub(at / 1_000),
             None => self.now / 1_000 + server.lineage.first_uptime(),
         };
 
@@ -142,16 +146,14 @@ impl State {
             return self.replication_at_pod(server);
         }
 
-        let is_replica = self.now < self.servers[server].read_only_until
-            || self.links[link].is_demoted
-            || self.is_replica_in_cluster(server);
-        if is_replica {
+        if self.tell_role(link) || self.is_replica_in_cluster(server) {
             return Replication::Replica;
         }
 
         self.acknowledge_arrived_writes(server);
-        let replicas = self.listed_replicas(server);
+        let mut replicas = self.listed_replicas(server);
         self.links[link].has_seen_replica |= !replicas.is_empty();
+        replicas.extend(self.listed_follower(server));
 
         Replication::Primary {
             offset: self.replica_known_to(server).primary_offset(),

@@ -1,5 +1,6 @@
 //! Names the process and the replication stream of a server, and the stream that this continues.
 
+use super::link::Link;
 use super::state::State;
 
 /// Where the data of a server comes from. Clients tell two primaries apart by it.
@@ -76,7 +77,8 @@ impl Lineage {
         format!("total_net_repl_input_bytes:{bytes}\r\n")
     }
 
-    pub(super) const fn move_to_other_process(&mut self) {
+    /// Turns the copy of a primary's lineage into that of its replica, which is promoted next.
+    pub(super) const fn become_replica(&mut self) {
         self.replacements += 1;
     }
 
@@ -109,13 +111,27 @@ impl State {
         format!("{}-{promotions}", self.run_id(server))
     }
 
-    /// Notes that the replica of a server is about to take its place.
+    /// Notes that the replica of a server is about to take its place, with a run id of its own.
     pub(super) fn inherit_by_promotion(&mut self, server: usize) {
         let inherited = Inherited {
             id: self.stream_id(server),
             offset: self.replica_of(server).confirmed_offset(),
         };
-        self.servers[server].lineage.origin = Origin::Promotion(inherited);
+        let lineage = &mut self.servers[server].lineage;
+        lineage.origin = Origin::Promotion(inherited);
+        lineage.replacements += 1;
+    }
+
+    /// Notes that a client reads the run id. At a promoted server, its long guard begins then.
+    pub(super) fn on_run_reported(&mut self, link: usize) {
+        let Link { client, server, .. } = self.links[link];
+
+        if let Some(guard) = self.scenario.restart_guard
+            && self.servers[server].lineage.was_promoted()
+            && self.met_promotions.insert((client, self.run_id(server)))
+        {
+            self.disturb(client, self.node_of(server), self.now + guard);
+        }
     }
 
     /// Notes that a server is about to start from a snapshot. Only that of a primary with a replica

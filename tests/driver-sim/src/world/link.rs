@@ -30,6 +30,10 @@ pub(crate) struct Link {
     pub(super) has_seen_replica: bool,
     /// Whether any of its commands has named a key.
     pub(super) has_served: bool,
+    /// Its server has last said that it is a replica.
+    pub(super) knows_replica: bool,
+    /// The extensions that it has carried to an old primary, and that no replica has confirmed.
+    pub(super) unconfirmed_extensions: Vec<SentCommand>,
     /// When the client has last read bytes from it.
     pub(crate) read_at: Millis,
     /// When the last `WAIT` was lost.
@@ -117,6 +121,7 @@ impl LinkKind {
     }
 }
 
+#[derive(Clone)]
 pub(super) struct SentCommand {
     pub(super) words: Vec<String>,
     pub(super) written_at: Millis,

@@ -254,6 +254,9 @@ impl State {
             }
             let reply = self.execute(link, &command);
             if std::mem::take(&mut self.links[link].has_written) {
+                self.note_write_at_replica(link, &command.words);
+                self.note_unconfirmed_extension(link, &command);
+
                 if self.pods.is_some() {
                     self.replicate_at_pod(link);
                 } else if self.scenario.has_replicas {

@@ -26,8 +26,8 @@ listed! {
         FencedTakeOver,
         Restore,
         Mark,
-        /// The mark of any count of evictions.
-        EvictionMark,
+        /// The mark of any count of evictions, or of any promotion.
+        NamedMark,
         Extend,
         ExtendAll,
         Delete,
@@ -44,7 +44,7 @@ impl Script {
             "EVAL" => Some(Self::by_text(&words[1])),
             // Only marks have no key.
             "EVALSHA" if words[2] == "0" && Self::by_digest(&words[1]) != Self::Mark => {
-                Some(Self::EvictionMark)
+                Some(Self::NamedMark)
             }
             "EVALSHA" => Some(Self::by_digest(&words[1])),
             _ => None,
@@ -67,8 +67,8 @@ impl Script {
         if let Some((script, _)) = PUBLIC.iter().find(|(_, public)| *public == text) {
             return *script;
         }
-        if text.starts_with("return 'redlock: evicted'") {
-            return Self::EvictionMark;
+        if text.starts_with("return 'redlock: ") {
+            return Self::NamedMark;
         }
         if super::queue::find_script(text).is_some() {
             return Self::Queue;

@@ -57,10 +57,10 @@ impl State {
             self.invalidate(node, key);
         }
         let number = self.links[link].server;
+        let is_wait_refused = self.refuses_wait(link);
+        let is_read_only = self.leads_to_replica(link) && !self.scenario.has_writable_replicas;
         let server = &mut self.servers[number];
-        server
-            .memory
-            .set_read_only(self.now < server.read_only_until || self.links[link].is_demoted);
+        server.memory.set_read_only(is_read_only);
         let has_scripts = self.scenario.has_scripts;
         match words[..] {
             [name, ..] if server.forbidden.contains(&name) => no_permission(name),
@@ -96,6 +96,7 @@ impl State {
                 self.delayed_until = self.delayed_until.max(waits_until);
                 format!(":{link}\r\n")
             }
+            ["WAIT", ..] if is_wait_refused => self.refuse_wait(link),
             ["WAIT", wanted, _] => self.end_wait_for_replicas(link, wanted.parse().unwrap()),
             ["DELEX", ..] => "-ERR unknown command 'DELEX'\r\n".to_owned(),
             ["DELIFEQ", ..] if has_scripts => "-ERR unknown command 'DELIFEQ'\r\n".to_owned(),
@@ -143,8 +144,8 @@ impl State {
                 if script == Script::Queue {
                     return self.run_queue_script(link, &words);
                 }
-                if script == Script::EvictionMark {
-                    return self.run_eviction_mark(link, name, words[1]);
+                if script == Script::NamedMark {
+                    return self.run_named_mark(link, name, words[1]);
                 }
                 if !server.scripts.contains(&script) {
                     if name == "EVALSHA" {
@@ -186,8 +187,8 @@ impl State {
         }
     }
 
-    /// Notes that a client has found no mark on a restarted server. Its calls wait until it asks again.
-    fn on_guard(&mut self, link: usize) {
+    /// Notes that a client has found no mark on a restarted or promoted server. Its calls wait until it asks again.
+    pub(super) fn on_guard(&mut self, link: usize) {
         let Link { client, server, .. } = self.links[link];
         let asks_again_at = self.now + 200 + self.scenario.timeout;
 
@@ -281,7 +282,7 @@ impl State {
         let ttl = || Ttl::from_millis(arguments[1].parse().unwrap()).expect("a ttl is not zero");
         let mut extras = CommandExtras::default();
         let (role, intent) = match script {
-            Script::Nothing | Script::Mark | Script::EvictionMark => return Reply::Int(0),
+            Script::Nothing | Script::Mark | Script::NamedMark => return Reply::Int(0),
             // Its last argument has the tokens that it replaces.
             Script::Restore => match arguments.get(3) {
                 Some(_) => {

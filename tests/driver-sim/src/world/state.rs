@@ -79,6 +79,8 @@ pub(crate) struct State {
     pub(super) refused: BTreeMap<(usize, usize), (u64, u64)>,
     /// The clients that have turned to a failed member of a cluster, with that member and the end of its failure.
     pub(super) met_failures: BTreeSet<(usize, usize, Millis)>,
+    /// The clients that have read the run id of a promoted server, with that id.
+    pub(super) met_promotions: BTreeSet<(usize, String)>,
     pub(super) choices: Choices,
     /// By their time, and then in the order in which they were added.
     pub(super) events: BTreeMap<(Millis, u64), Event>,
@@ -112,6 +114,8 @@ pub(crate) struct Server {
     /// Set if it is a sentinel.
     pub(super) sentinel: Option<Sentinel>,
     pub(super) scripts: Vec<Script>,
+    /// The digests of the named marks among them.
+    pub(super) marks: Vec<String>,
     /// The links with `CLIENT TRACKING`.
     pub(super) tracking: Vec<usize>,
     /// The keys that were read and have not changed since, and when they expire.
@@ -121,6 +125,20 @@ pub(crate) struct Server {
     pub(super) drops_connects_until: Millis,
     pub(super) loading_until: Millis,
     pub(super) read_only_until: Millis,
+}
+
+impl Server {
+    /// Returns whether it has restarted, or has taken the place of another.
+    pub(crate) const fn may_have_guard(&self) -> bool {
+        self.started_at.is_some() || self.lineage.was_promoted()
+    }
+
+    /// Returns until when it executes no command.
+    pub(crate) fn unavailable_until(&self) -> Millis {
+        self.down_until
+            .max(self.frozen_until)
+            .max(self.loading_until)
+    }
 }
 
 /// The result of a run.
@@ -196,6 +214,7 @@ impl State {
             disturbed_until: vec![vec![0; servers]; scenario.clients.len()],
             refused: BTreeMap::new(),
             met_failures: BTreeSet::new(),
+            met_promotions: BTreeSet::new(),
             choices,
             events: BTreeMap::new(),
             events_added: 0,

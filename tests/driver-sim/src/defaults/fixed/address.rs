@@ -10,7 +10,7 @@ use super::{calm_scenario, lock, play_cases, require, require_ok};
 use crate::choices::{Choices, Millis, duration};
 use crate::defaults::Deployment;
 use crate::defaults::faults::GUARD;
-use crate::scenario::Scenario;
+use crate::scenario::{NodeFault, Scenario};
 use crate::world::address::{Data, PAUSE, Routing};
 use crate::world::handle::{World, pause};
 use crate::world::queue::NAME;
@@ -83,6 +83,53 @@ fn crashed_primary_that_returns_gives_no_second_holder_and_loses_no_item() {
 
         pause(delay).await;
         join(traffic.run(&running), traffic.run_new_processes()).await;
+    });
+}
+
+#[test]
+fn client_that_has_known_the_new_primary_waits_for_a_return_to_the_old_one() {
+    play_cases([()], scenario, async |world, ()| {
+        world.state().promote_beside_primary(3_600_000);
+        world.state().set_routing(Routing::Current);
+        let manager = manager(&world, 0);
+        cycle(&world, &manager).await;
+
+        world.state().set_routing(Routing::Former);
+        world.state().begin_fault(NodeFault::KillClients, 0, 0);
+        let begun = world.now();
+        let lease = manager
+            .lock("{a}own")
+            .acquire_within(duration(60_000))
+            .await;
+
+        require_ok(&world, lease);
+        require(&world, "exclusion", world.now() >= begun + 20_000);
+    });
+}
+
+#[test]
+fn calls_work_within_3_s_after_the_roles_swap() {
+    let scenario = |has_writable_replicas, choices: &mut Choices| Scenario {
+        has_writable_replicas,
+        ..scenario((), choices)
+    };
+
+    play_cases([false, true], scenario, async |world, _| {
+        let running = Process::running(&world).await;
+        world.state().promote_beside_primary(world.now() + 1_000);
+        world.state().demote_without_closing();
+        world.state().set_routing(Routing::Current);
+
+        let begun = world.now();
+        let lock = running.manager.lock("{a}own");
+        let (lease, _) = join(lock.acquire(), running.queue.add("unknown", "")).await;
+        require_ok(&world, running.queue.add("second", "").await);
+
+        let has_key = world.state().lock_at(0, "{a}own").is_some();
+        let has_item = world.state().has_item(0, "second");
+        require(&world, "loss", has_key && has_item);
+        require(&world, "deadline", world.now() <= begun + LONGEST_CALL);
+        require_ok(&world, lease);
     });
 }
 
@@ -183,12 +230,15 @@ fn new_process_does_not_wait_at_a_primary_whose_replica_is_dead() {
 }
 
 #[test]
-fn new_process_does_not_wait_after_an_ordinary_failover() {
+fn only_the_first_process_waits_after_an_ordinary_failover() {
     play_cases([()], scenario, async |world, ()| {
         world.state().crash_behind_address(world.now() + 1_000);
         pause(1_000).await;
         world.state().promote_without_replica(3_600_000);
 
+        pause(600_000).await;
+        let took = cycle(&world, &manager(&world, 1)).await;
+        require(&world, "deadline", (GUARD..GUARD + PROMPT).contains(&took));
         require_prompt_start(&world, 4).await;
     });
 }
@@ -350,9 +400,10 @@ async fn cycle(world: &World, manager: &Manager<Simulated>) -> Millis {
 
 /// Requires that a new process gets a lease at once, with at most this many connections.
 async fn require_prompt_start(world: &World, most_connections: usize) {
+    let earlier = world.state().links.len();
     let took = cycle(world, &manager(world, 0)).await;
     require(world, "deadline", took <= PROMPT);
 
-    let connections = world.state().links.len();
+    let connections = world.state().links.len() - earlier;
     require(world, "dials", connections <= most_connections);
 }

@@ -308,7 +308,8 @@ impl Case {
         match (self.state, self.servers) {
             // Only a list shows that a replica loads, or that it has a write and lacks later ones.
             (_, Servers::PlainWithoutInfo) => PATIENCE + MARGIN,
-            (ReplicaState::Loading, _) => MARGIN,
+            // A replica that has just joined looks the same for a second.
+            (ReplicaState::Loading, _) => 1_500,
             (_, Servers::ClusterWithTwoReplicas) => 3_000,
             (ReplicaState::Lagging(lag), _) => lag.min(PATIENCE) + MARGIN,
             // The client must find that it reaches the other primaries, and not the replica.

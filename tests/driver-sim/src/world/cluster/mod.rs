@@ -230,7 +230,7 @@ impl State {
     }
 
     /// Returns whether [`SECOND_REPLICA`] gets the writes of this primary.
-    pub(super) fn is_followed_by_second_member(&self, primary: usize) -> bool {
+    pub(crate) fn is_followed_by_second_member(&self, primary: usize) -> bool {
         let is_on_same_side = self.is_in_minority(primary) == self.is_in_minority(SECOND_REPLICA);
         self.has_second_member() && self.shard_of(primary) == 0 && is_on_same_side
     }

@@ -196,7 +196,7 @@ impl State {
         self.servers[node].lost_writes.push(since..=self.now);
     }
 
-    pub(super) fn fail_over(&mut self, node: usize) {
+    pub(crate) fn fail_over(&mut self, node: usize) {
         self.note(format_args!("FAULT the replica of node {node} is promoted"));
         self.inherit_by_promotion(node);
         let keys = self.promote(node);
@@ -220,7 +220,8 @@ impl State {
     /// is lost as soon as that reply has arrived.
     pub(super) fn is_blocked(&mut self, number: usize) -> bool {
         let words = &self.links[number].commands[0].words;
-        if words[0] != "WAIT" || self.replicas.forbidden.contains(&"WAIT") {
+        let is_refused = self.replicas.forbidden.contains(&"WAIT") || self.refuses_wait(number);
+        if words[0] != "WAIT" || is_refused {
             return false;
         }
         let (wanted, limit): (usize, Millis) =
@@ -248,6 +249,7 @@ impl State {
 
     /// Ends a `WAIT`, and returns its reply. One that is not confirmed times out, or ends with an error.
     pub(super) fn end_wait_for_replicas(&mut self, link: usize, wanted: u32) -> String {
+        self.tell_role(link);
         if self.is_check(link, 0) {
             self.confirm(link);
             let times = self.confirmation_times(link);
@@ -301,12 +303,17 @@ impl State {
 
     /// Returns when each replica of the server of a link has the writes of that link.
     fn confirmation_times(&self, link: usize) -> Vec<Millis> {
-        if self.scenario.sentinels.is_some() {
-            return self.confirmation_times_behind_sentinels(link);
-        }
-
         let server = self.links[link].server;
         let mut times = Vec::new();
+        if self.listed_follower(server).is_some() {
+            times.push(0);
+        }
+
+        if self.scenario.sentinels.is_some() {
+            times.extend(self.confirmation_times_behind_sentinels(link));
+            return times;
+        }
+
         if self.scenario.has_replicas && !self.has_dropped_replica(server) {
             times.push(self.confirms_at(link));
         }

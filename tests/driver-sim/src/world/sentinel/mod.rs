@@ -218,8 +218,12 @@ impl State {
             std::mem::take(&mut new.frozen_until),
         );
         old.replica.continue_stream_of(&new.replica);
+        old.lineage = new.lineage.clone();
+        old.started_at = new.started_at;
+
+        self.inherit_by_promotion(0);
         if let Some(keys) = keys {
-            new.memory = keys;
+            self.replace_keys(0, keys);
         }
         for link in self.links.iter_mut().filter(|link| link.server == 0) {
             (link.node, link.server) = (FORMER, FORMER);

@@ -4,8 +4,11 @@
 //! confirms the writes of both primaries. In a random run with the default settings it has the
 //! faults of the candidate, because real sentinels would promote a replica that is further ahead.
 
+use redlock_tests::harness::bulk;
+
 use super::{FORMER, array};
 use crate::choices::Millis;
+use crate::world::follower::{self, Follower};
 use crate::world::info::ListedReplica;
 use crate::world::replica::{FIRST_OFFSET, ReplicaState};
 use crate::world::state::State;
@@ -70,7 +73,13 @@ impl State {
                 .or(shared_silent_at),
             has_data,
         );
-        format!("*2\r\n{candidate}{spare}")
+        if self.scenario.follower != Some(Follower::Standby) {
+            return format!("*2\r\n{candidate}{spare}");
+        }
+
+        let standby = replica(follower::HOST, "slave", None, true);
+        let standby = standby.replace(&bulk("100"), &bulk("0"));
+        format!("*3\r\n{candidate}{spare}{standby}")
     }
 
     /// Returns when each replica that is connected to the server of a link has the writes of that link.
