@@ -75,7 +75,7 @@ groups:
           summary: "{{ $labels.instance }} has lost a lease or a claim"
           description: "Its work may be half done, or may have run at two places. The log names the resource."
 
-      # Set the limit above your longest work. A process that is a leader holds its lease for good, so leave it out.
+      # Set the limit above your longest work. A leader holds its lease for good, so src/metrics.rs leaves that out.
       - alert: RedlockLeaseHeldLong
         expr: redlock_oldest_lease_seconds > 300
         labels:

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redlock_driver::events::Event;
 use redlock_driver::topology::{TopologyReport, Trial};
-use redlock_driver::{Config, ConfigError, Error, Health, Holder, IntoNode, Stats};
+use redlock_driver::{Config, ConfigError, Error, Health, Holder, IntoNode, OldestLease, Stats};
 
 use crate::any_lock::AnyLock;
 use crate::background::{BackgroundThread, wait};
@@ -199,6 +199,13 @@ impl Manager {
     #[must_use]
     pub fn stats(&self) -> Stats {
         self.shared.manager.stats()
+    }
+
+    /// Returns the oldest held lease for whose resource `predicate` is true: see
+    /// [`redlock_driver::Manager::oldest_lease_where`].
+    #[must_use]
+    pub fn oldest_lease_where(&self, predicate: impl Fn(&str) -> bool) -> Option<OldestLease> {
+        self.shared.manager.oldest_lease_where(predicate)
     }
 
     /// Calls `listener` with each event of this manager's leases: see

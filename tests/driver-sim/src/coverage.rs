@@ -122,6 +122,7 @@ const GETTERS: &[&str] = &[
     "fencing_token",
     "is_valid",
     "iter",
+    "oldest_lease_where",
     "require_fencing_token",
     "resource",
     "resources",

@@ -8,6 +8,7 @@ use axum::response::IntoResponse;
 use redlock_tokio::{Health, Histogram, Manager, NodeState, Protection, Stats, printable};
 
 use crate::health::probe;
+use crate::leader;
 
 pub(crate) async fn metrics(State(manager): State<Manager>) -> impl IntoResponse {
     let health = probe(&manager).await;
@@ -16,7 +17,7 @@ pub(crate) async fn metrics(State(manager): State<Manager>) -> impl IntoResponse
         nodes(&health),
         protections(&health),
         work(&stats),
-        oldest_lease(&stats),
+        oldest_lease(&manager),
     ]
     .concat();
     ([(CONTENT_TYPE, "text/plain; version=0.0.4")], text)
@@ -207,12 +208,14 @@ fn work(stats: &Stats) -> String {
     )
 }
 
-fn oldest_lease(stats: &Stats) -> String {
-    let age = stats.oldest_lease.map_or(Duration::ZERO, |it| it.age());
+fn oldest_lease(manager: &Manager) -> String {
+    // The lease of the leader would always be the oldest, and hide a request that hangs.
+    let oldest = manager.oldest_lease_where(|resource| resource != leader::RESOURCE);
+    let age = oldest.map_or(Duration::ZERO, |it| it.age());
     let mut text = header(
         "oldest_lease_seconds",
         "gauge",
-        "For how long the oldest lease has been held.",
+        "For how long the oldest lease has been held, without that of the leader.",
     );
     text += &format!("redlock_oldest_lease_seconds {}\n", age.as_secs_f64());
 
@@ -222,7 +225,7 @@ fn oldest_lease(stats: &Stats) -> String {
         "The resource of the oldest lease, if that has been held for 10 s.",
     );
     // A young lease is not named, because each different resource would begin a new series.
-    if let Some(lease) = stats.oldest_lease
+    if let Some(lease) = oldest
         && age >= Duration::from_secs(10)
     {
         let resource = label("resource", &printable(lease.resource()));

@@ -115,7 +115,8 @@ impl ConfigBuilder {
     }
 
     /// Ends the lease this long after it was acquired, however often it was renewed. At least 1 ms.
-    /// This limits how long a hung holder can block others.
+    /// This limits how long a hung holder can block others. It ends a leader too, whose lock can
+    /// lift the manager's limit with [`Duration::MAX`].
     pub const fn max_hold(mut self, max_hold: Duration) -> Self {
         self.max_hold = Some(max_hold);
         self

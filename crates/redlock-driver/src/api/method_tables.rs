@@ -24,6 +24,7 @@ macro_rules! manager_methods {
 | [`probe(resource).await`](redlock_driver::Manager::probe) | asks each node whether it would grant a lease, and returns the health |
 | [`verify(limit).await`](redlock_driver::Manager::verify), [`verify_with`](redlock_driver::Manager::verify_with) | check the nodes with a trial lease, and return the problems and risks |
 | [`stats()`](redlock_driver::Manager::stats) | counters of all operations so far, and the oldest held lease |
+| [`oldest_lease_where(predicate)`](redlock_driver::Manager::oldest_lease_where) | the oldest held lease of some resources, such as all but that of a leader |
 | [`set_listener(listener)`](redlock_driver::Manager::set_listener) | reports each renewal, failed attempt and other event of the leases to a function |
 | [`config()`](redlock_driver::Manager::config) | the settings with which locks start |
 | [`single_on`](redlock_driver::Manager::single_on), [`redlock_on`](redlock_driver::Manager::redlock_on) | make a manager on a runtime handle of your own |

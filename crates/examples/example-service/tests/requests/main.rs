@@ -20,15 +20,18 @@ mod prometheus;
 mod service;
 
 use std::assert_matches;
+use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
 use log::Log;
+use prometheus::Scrapes;
 use redlock_tests::harness::{HANG_LIMIT, own_servers, unused_address, wait_until};
 use rustix::process::Signal;
 use service::{Service, key_of};
 
 const JOB_KEY: &str = "lock:reminders";
+const LEADER_KEY: &str = "lock:importer";
 
 #[test]
 fn order_is_shipped_by_one_request_at_a_time() {
@@ -155,11 +158,15 @@ fn metrics_can_be_parsed() {
 }
 
 #[test]
-fn handler_that_hangs_shows_in_the_metrics() {
+fn handler_that_hangs_fires_an_alert_and_the_leader_beside_it_does_not() {
     let Some(nodes) = own_servers(1) else { return };
     // Keeps the job's lease out of the metrics.
     nodes[0].set_px(JOB_KEY, "another client", HANG_LIMIT * 4);
-    let service = Service::start(&nodes[0].url(), &Log::new());
+    let (log, mut scrapes) = (Log::new(), Scrapes::default());
+    let mut command = Command::new(env!("CARGO_BIN_EXE_example-service"));
+    command.env("IMPORT", "1");
+    let service = Service::start_command(command, &nodes[0].url(), &log);
+    log.next("imports new orders");
     let age = || service.metric("redlock_oldest_lease_seconds");
     assert_eq!(age(), 0.0);
 
@@ -169,10 +176,19 @@ fn handler_that_hangs_shows_in_the_metrics() {
     let name = format!("redlock_oldest_lease_info{{resource=\"{}\"}}", key_of(42));
     assert_eq!(service.metric(&name), 1.0);
     prometheus::check_metrics(&service.request("GET /metrics").body);
+    scrapes.take(&service, 2, &["RedlockLeaseHeldLong"]);
 
     drop(blocker);
     wait_until("the lease has ended", HANG_LIMIT, || age() == 0.0);
     assert!(!service.request("GET /metrics").body.contains(&name));
+    scrapes.take(&service, 2, &[]);
+    scrapes.turn_seconds_into_minutes("redlock_oldest_lease_seconds");
+    scrapes.check_alerts();
+
+    assert!(nodes[0].get(LEADER_KEY).is_some());
+    service.signal(Signal::TERM);
+    service.finish();
+    assert_eq!(nodes[0].get(LEADER_KEY), None);
 }
 
 #[test]

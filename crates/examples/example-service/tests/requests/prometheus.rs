@@ -42,6 +42,13 @@ impl Scrapes {
         }
     }
 
+    /// Makes each second in a series a minute, so that a test need not wait for a limit.
+    pub(crate) fn turn_seconds_into_minutes(&mut self, series: &str) {
+        for value in self.values.get_mut(series).unwrap().values_mut() {
+            *value = (value.parse::<f64>().unwrap() * 60.0).to_string();
+        }
+    }
+
     /// Evaluates the rules at each scrape, for a target that has labels with the names of ours.
     #[track_caller]
     pub(crate) fn check_alerts(self) {

@@ -18,7 +18,7 @@ use crate::api::holder::{Holder, HolderReader, HolderWatch};
 use crate::api::lock::Lock;
 use crate::api::lock::acquire::Acquirer;
 use crate::api::locks::AnyLock;
-use crate::lease::{Context, Counters, Stats};
+use crate::lease::{Context, Counters, OldestLease, Stats};
 use crate::node::{IntoNode, Node, store_of};
 use crate::runtime::{Runtime, fork, lock};
 use crate::wait::Lines;
@@ -221,7 +221,28 @@ impl<R: Runtime> Manager<R> {
     pub fn stats(&self) -> Stats {
         let context = &self.inner.context;
         let running = context.leases.count();
-        context.counters.snapshot(running, context.oldest_lease())
+        context
+            .counters
+            .snapshot(running, context.oldest_lease(|_| true))
+    }
+
+    /// Returns the oldest held lease for whose resource `predicate` is true. Of several resources, it
+    /// gets the first.
+    ///
+    /// Use it to find work that hangs beside a leader, whose lease is always the
+    /// [oldest of all](Stats::oldest_lease):
+    ///
+    /// ```
+    /// # use redlock_driver::{Manager, Runtime};
+    /// # fn example<R: Runtime>(manager: &Manager<R>) {
+    /// if let Some(lease) = manager.oldest_lease_where(|resource| resource != "lock:leader") {
+    ///     println!("{} has been held for {:?}", lease.resource(), lease.age());
+    /// }
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn oldest_lease_where(&self, predicate: impl Fn(&str) -> bool) -> Option<OldestLease> {
+        self.inner.context.oldest_lease(predicate)
     }
 
     /// Calls `listener` with the resource and each [`Event`] of this manager's leases, such as a

@@ -78,7 +78,8 @@ pub struct Stats {
     pub running: u64,
     /// The lease that has been held for the longest time, among those that are still held. Work that
     /// hangs shows only here, because its lease is renewed until
-    /// [`max_hold`](redlock_core::ConfigBuilder::max_hold).
+    /// [`max_hold`](redlock_core::ConfigBuilder::max_hold). To leave out a leader, call
+    /// [`Manager::oldest_lease_where`](crate::Manager::oldest_lease_where).
     pub oldest_lease: Option<OldestLease>,
     /// How long calls took that returned a lease or [`NotAcquired`],
     /// with their time behind other callers. A call of `lock_any` counts once, and one of `Locks`
