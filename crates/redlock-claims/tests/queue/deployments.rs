@@ -7,7 +7,7 @@ use redis::cluster::ClusterClientBuilder;
 use redis::cmd;
 use redlock_claims::{Added, Claims};
 use redlock_tests::harness::{Cluster, HANG_LIMIT, Server, may_own_servers, wait_until};
-use redlock_tests::manual::{operations, queue_permissions};
+use redlock_tests::manual::{acl_rules, queue_permissions};
 use redlock_tokio::{AioConnection, Config, IntoNode, Manager, Node, Tokio};
 
 use crate::support::{Queue, ms, next};
@@ -106,10 +106,7 @@ async fn documented_rights_are_enough_on_a_cluster() {
         return;
     }
     let (cluster, further) = (Cluster::start(), "+cluster|slots +asking");
-    assert!(operations().contains(&format!(
-        "| a Cluster | `{}` |",
-        further.replace('|', r"\|")
-    )));
+    assert!(acl_rules("+cluster").starts_with(further));
     let url = cluster.url().replace("://", "://worker:secret@");
     use_all_calls(
         cluster.servers(),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use redlock_tests::harness::{Cluster, HANG_LIMIT, Server, Stopwatch, may_own_servers, wait_until};
-use redlock_tests::manual::{locker, operations};
+use redlock_tests::manual::locker;
 use redlock_tokio::{Error, Lease, Manager};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -118,10 +118,7 @@ fn users() -> String {
     let unrestricted = unrestricted.map(|name| format!("user {name} on >secret ~* &* +@all\n"));
     let limited = "user limited on >secret ~* &* +@all -@dangerous\n";
 
-    let for_cluster = "+cluster|slots +asking";
-    let row = format!("| a Cluster | `{}` |", for_cluster.replace('|', "\\|"));
-    assert!(operations().contains(&row), "the manual lacks {row}");
-    let of_manual = format!("{} {for_cluster}", locker("secret", &[]).trim_end());
+    let of_manual = locker("secret", &["+cluster"]);
 
     unrestricted.concat() + limited + &of_manual
 }

@@ -125,7 +125,9 @@ fn steps_for_the_user_keep_the_password_with_and_without_an_acl_file() {
     for server in [start("default", WITH_PASSWORD), with_acl_file.start()] {
         let neighbour = Neighbour::start("default", &[&server]);
 
-        run::<()>(&server, block("ACL permissions"));
+        for line in block("ACL permissions").lines() {
+            run::<()>(&server, line);
+        }
         save_users(&server);
 
         let url = format!("redis://locker:PASSWORD@{}", server.address());

@@ -41,6 +41,6 @@ async fn config_renews_a_lock_that_has_no_settings_of_its_own() -> anyhow::Resul
         .run(tokio::time::sleep(Duration::from_secs(60)))
         .await?;
 
-    assert!(lease.valid_for() < Duration::from_secs(10));
+    assert!((31..50).contains(&lease.valid_for().as_secs()));
     Ok(())
 }

@@ -8,6 +8,6 @@ fn lock_keeps_the_settings_of_its_manager_and_adds_its_own() {
 
     let config = lock.config().unwrap();
 
-    assert_eq!(config.ttl().as_duration(), Duration::from_secs(10));
+    assert_eq!(config.ttl().as_duration(), Duration::from_secs(50));
     assert_eq!(config.max_hold(), Some(Duration::from_secs(600)));
 }
