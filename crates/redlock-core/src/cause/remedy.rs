@@ -48,6 +48,10 @@ impl Cause {
                  had tokens from it, raise the new counter first: see docs/fencing.md#what-must-the-nodes-do"
             }
             _ if self.problem == Problem::NoEval => SCRIPTS_REMEDY,
+            _ if self.problem == Problem::NotInScripts => {
+                "a script needs a command that is missing, as after rename-command: restore the one that redlock \
+                 check names"
+            }
             "NOAUTH" => "this server requires authentication: give a user and a password",
             "WRONGPASS" => "correct the user and the password for this server",
             "MOVED" | "ASK" => {

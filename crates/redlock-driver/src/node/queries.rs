@@ -26,6 +26,11 @@ impl Node {
         self.sentinels()?.down_after()
     }
 
+    /// Returns the priority of each replica that its sentinels list, while they are followed.
+    pub(crate) fn replica_priorities(&self) -> Option<BTreeMap<Arc<str>, u32>> {
+        self.sentinels()?.replica_priorities()
+    }
+
     /// Returns whether it has the URL of a server, and not of sentinels or a cluster.
     pub(crate) fn has_plain_url(&self) -> bool {
         matches!(self.usable_endpoint(), Some(Endpoint::Server(_)))

@@ -47,8 +47,11 @@ pub enum OffReason {
     NoInfo,
     /// `WAIT` is refused.
     NoWait,
-    /// The server has had a replica, and none is online.
+    /// The server has had a replica whose address is not known, and none is online.
     NoReplica,
+    /// No replica that could be promoted is online. This client has seen some at these addresses,
+    /// or the sentinels list them.
+    ReplicasMissing(Vec<Arc<str>>),
     /// Writes go on without the replicas at these addresses.
     ReplicasLeftOut(Vec<Arc<str>>),
 }
@@ -186,6 +189,10 @@ impl fmt::Display for OffReason {
             Self::NoInfo => f.write_str("INFO is refused, or does not show evictions"),
             Self::NoWait => f.write_str("WAIT is refused"),
             Self::NoReplica => f.write_str("the server has had a replica, and none is online"),
+            Self::ReplicasMissing(addresses) => {
+                let addresses = addresses.join(", ");
+                write!(f, "replica {} is not online", printable(&addresses))
+            }
             Self::ReplicasLeftOut(addresses) => write!(
                 f,
                 "replica {} is silent, far behind or loading its copy, or sentinels leave it out",

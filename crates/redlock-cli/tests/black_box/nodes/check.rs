@@ -1,9 +1,10 @@
 //! Tests of `redlock check`.
 
 use redlock_tests::harness::{
-    HANG_LIMIT, Server, may_own_servers, may_shift_clocks, own_servers, unused_address, wait_until,
+    Capabilities, HANG_LIMIT, SentinelDeployment, Server, may_own_servers, may_shift_clocks,
+    own_servers, report_not_run, unused_address, wait_until,
 };
-use redlock_tests::manual::block;
+use redlock_tests::manual::{block, code_blocks};
 use serde_json::Value;
 
 use crate::support::{Finished, node_options, redlock, unhurried, urls};
@@ -122,27 +123,101 @@ fn advice_for_a_managed_redis_ends_with_0() {
     if !may_shift_clocks() {
         return;
     }
-    let instance = |policy: &str| {
-        let settings =
-            format!("rename-command CONFIG ''\nmaxmemory 100mb\nmaxmemory-policy {policy}");
-        let servers =
-            [(); 2].map(|()| Server::builder().direct().config(&settings).clock().start());
-        servers[0].shift_clock(AGE_MS);
-        servers[1].follow(&servers[0]);
-        servers
-    };
+    let settings = "rename-command CONFIG ''\nmaxmemory 100mb\nmaxmemory-policy volatile-lru";
+    let cache = [(); 2].map(|()| Server::builder().direct().config(settings).clock().start());
+    cache[0].shift_clock(AGE_MS);
+    cache[1].follow(&cache[0]);
+    cache[0].wait_for_confirmation(1);
 
-    let cache = instance("volatile-lru");
-    let first = check(&urls(&cache[..1]), &["--ttl", "2m"]);
-    first.assert(2, "a separate Redis");
-    assert!(!first.stdout.contains("--replicas"), "{first:?}");
+    let checked = check(&urls(&cache[..1]), &printed_options("A managed Redis"));
+    checked.assert(0, "a separate Redis");
+    assert!(!checked.stdout.contains("--replicas"), "{checked:?}");
+}
 
-    let separate = instance("noeviction");
-    let options = printed_options("A managed Redis");
-    // A new replica is reported until it has acknowledged its first write.
-    wait_until("nothing is left to do", HANG_LIMIT, || {
-        check(&urls(&separate[..1]), &options).code == 0
+#[test]
+fn cache_is_a_warning_once_it_has_evicted_and_an_error_while_it_is_full() {
+    if !may_own_servers() {
+        return;
+    }
+    let settings = "maxmemory 1gb\nmaxmemory-policy volatile-lru";
+    let nodes = [Server::builder().direct().config(settings).start()];
+    let (cache, urls) = (&nodes[0], urls(&nodes));
+    check(&urls, &[]).assert(0, "may evict locks");
+    check(&urls, &["--allow-eviction"]).assert(1, "may evict locks");
+
+    let mut ballast = redis::cmd("SETRANGE");
+    ballast.arg("ballast").arg(58 << 20).arg("x");
+    ballast.exec(&mut cache.connection()).unwrap();
+    cache.set_px("page", "", HANG_LIMIT);
+    cache.config_set("maxmemory", "1");
+    wait_until("the page is evicted", HANG_LIMIT, || {
+        cache.get("page").is_none()
     });
+
+    let used: u64 = cache.info("used_memory").unwrap().parse().unwrap();
+    cache.config_set("maxmemory", &(used + used / 20).to_string());
+    check(&urls, &[]).assert(2, "the server is evicting keys");
+
+    cache.config_set("maxmemory", "1gb");
+    check(&urls, &[]).assert(1, "has evicted keys (evicted_keys 1)");
+}
+
+#[test]
+fn removed_command_is_named() {
+    if !may_own_servers() {
+        return;
+    }
+    for command in ["PEXPIRE", "DEL"] {
+        let server = Server::builder().direct();
+        let nodes = [server
+            .config(&format!("rename-command {command} ''"))
+            .start()];
+        let capabilities = Capabilities::detect(&nodes[0]);
+        if capabilities.delex || capabilities.delifeq {
+            return report_not_run("this server has commands in place of the scripts");
+        }
+
+        check(&urls(&nodes), &[]).assert(2, &format!("the server lacks {command})"));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn command_of_the_checklist_passes_for_its_user() {
+    if !may_own_servers() {
+        return;
+    }
+    let deployment = SentinelDeployment::builder()
+        .with_default_timeouts()
+        .start();
+    deployment.servers()[0].wait_for_confirmation(2);
+    for (servers, heading) in [
+        (deployment.all_servers(), "ACL permissions"),
+        (deployment.sentinels(), "Permissions for Sentinel"),
+    ] {
+        for line in block(heading).lines() {
+            let mut command = redis::Cmd::new();
+            command.arg(line.split(' ').collect::<Vec<_>>());
+            for server in servers {
+                command.exec(&mut server.connection()).unwrap();
+            }
+        }
+    }
+
+    let page = include_str!("../../../../../docs/checklist.md");
+    let (_, line) = code_blocks(page).next().unwrap();
+    let mut line = line.to_owned();
+    for (letter, sentinel) in ('a'..).zip(deployment.sentinels()) {
+        line = line.replace(&format!("sentinel-{letter}:26379"), sentinel.address());
+    }
+
+    let (variable, arguments) = line.split_once(" redlock ").unwrap();
+    let (name, password) = variable.split_once('=').unwrap();
+    let mut command = redlock();
+    command
+        .args(arguments.split_whitespace())
+        .env(name, password);
+    Finished::of(&mut command).assert(0, "the node is sound");
 }
 
 #[test]

@@ -5,15 +5,15 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use redis::cmd;
 use redlock_tests::harness::{
-    HANG_LIMIT, Relay, ReplicaList, SERVICES, SentinelDeployment, Server, Service, may_own_servers,
-    report_not_run, wait_until,
+    Commands, HANG_LIMIT, Refusal, Relay, ReplicaList, SERVICES, SentinelDeployment, Server,
+    Service, may_own_servers, report_not_run, wait_until,
 };
 use redlock_tokio::{Error, Lease, Manager};
 use tokio::time::sleep;
 
 use super::support::{
-    as_user, connected_manager, has_key, manager, primary_and_replica, promised, resource, runtime,
-    seconds, timed,
+    as_user, check, connected_manager, has_key, manager, primary_and_replica, promised, resource,
+    runtime, seconds, timed,
 };
 
 const WITHOUT_INFO: &str = "user limited on >secret ~* &* +@all -@dangerous";
@@ -183,6 +183,26 @@ fn replica_confirms_behind_each_service_that_has_wait_on_each_server() {
             assert_is_taken(&rival, lease).await;
         }
     });
+}
+
+#[test]
+fn check_knows_that_kvrocks_has_wait_and_notes_a_delayed_replication() {
+    static KVROCKS: Service = Service {
+        name: "the WAIT of Kvrocks",
+        refuses: &[(
+            Commands::These(&["WAIT 0"]),
+            Refusal::Error("ERR numreplicas should be a positive integer"),
+        )],
+        ..Service::REDIS
+    };
+    if !may_own_servers() {
+        return;
+    }
+    let builder = Server::builder().direct();
+    let [primary, _replica] = primary_and_replica(&builder.config("repl-disable-tcp-nodelay yes"));
+
+    let service = KVROCKS.start(primary.address());
+    check(&service.url()).assert(0, "(repl-disable-tcp-nodelay yes)");
 }
 
 #[test]

@@ -11,4 +11,5 @@ mod old_primary;
 mod partition;
 mod protections;
 mod roles;
+mod routine;
 mod support;

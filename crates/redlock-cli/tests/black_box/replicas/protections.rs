@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use redis::cmd;
 use redlock_tests::harness::{
-    Capabilities, HANG_LIMIT, Server, Stopwatch, may_own_servers, report_not_run, wait_until,
+    Capabilities, Cluster, HANG_LIMIT, SentinelDeployment, Server, Stopwatch, Warnings,
+    may_own_servers, report_not_run, wait_until,
 };
 use redlock_tokio::Hazard::{Eviction, Failover, Restart};
 use redlock_tokio::Protection::{InForce, NotNeeded, Off};
@@ -12,8 +14,8 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use super::support::{
-    Deployment, Kind, as_user, connected_manager, has_key, primary_and_replica, program, resource,
-    runtime,
+    Deployment, Kind, as_user, check, connected_manager, count_alarms, has_key,
+    primary_and_replica, program, resource, runtime,
 };
 use crate::support::{Finished, Running, call};
 
@@ -50,24 +52,144 @@ fn health_follows_the_only_replica(kind: Kind) {
         assert_eq!(protection(&manager, Restart), InForce);
         assert_eq!(protection(&manager, Eviction), NotNeeded);
 
+        let warnings = Warnings::record();
+        let alarms = || count_alarms(&warnings, &manager, deployment.primary());
         deployment.replica().freeze();
         let off = lock_until(&manager, |it| *it != InForce).await;
         let port = deployment.replica().public_port();
         assert!(off.to_string().contains(&format!(":{port} is")), "{off}");
         assert!(manager.health().is_usable());
         check(&url).assert(1, "has no protection against a failover");
+        assert_eq!(alarms(), 1);
 
         deployment.replica().thaw();
         lock_until(&manager, |it| *it == InForce).await;
 
         deployment.replica().kill();
-        lock_until(&manager, |it| *it == Off(OffReason::NoReplica)).await;
-        check(&url).assert(1, "has had a replica, and none is online");
+        let missing = missing(deployment.replica());
+        lock_until(&manager, |it| *it == missing).await;
+
+        // The new connections of `verify` have never seen the replica.
+        manager.verify(HANG_LIMIT).await.unwrap();
+        assert!(matches!(protection(&manager, Failover), Off(_)));
+        assert_eq!(alarms(), 2);
+
+        let words = format!(":{port} is not online");
+        match &deployment {
+            Deployment::PlainUrl(_) => check(&url).assert(0, "backlog and no replica"),
+            Deployment::Sentinel(_) => check(&url).assert(1, &words),
+            Deployment::Cluster(cluster) => {
+                check(&url).assert(1, &words);
+
+                wait_until_replica_has_failed(cluster);
+                check(&url).assert(1, &words);
+            }
+        }
 
         // Cron would send a mail at each run.
         let line = format!("run --resource {} -- true", resource("job"));
         let job = Finished::of(&mut program(&url, &line));
         assert_eq!((job.code, job.stderr.as_str()), (0, ""));
+    });
+}
+
+/// Waits until `CLUSTER SLOTS` leaves out the dead replica.
+fn wait_until_replica_has_failed(cluster: &Cluster) {
+    let shards = cluster.shards();
+    let set_timeout = |millis| {
+        for shard in shards {
+            shard.config_set("cluster-node-timeout", millis);
+        }
+    };
+
+    set_timeout("3000");
+    wait_until("the replica has failed", HANG_LIMIT, || {
+        shards.iter().all(|shard| {
+            let nodes = cmd("CLUSTER").arg("NODES").query(&mut shard.connection());
+            nodes.is_ok_and(|it: String| it.contains("slave,fail "))
+        })
+    });
+    set_timeout("60000");
+}
+
+#[test]
+#[ignore = "slow"]
+fn stopped_replica_is_named_once_beside_one_with_the_priority_0() {
+    if !may_own_servers() {
+        return;
+    }
+    let deployment = SentinelDeployment::builder().start();
+    let [primary, replica] = deployment.servers();
+    let read_replica = &deployment.all_servers()[2];
+    read_replica.config_set("replica-priority", "0");
+    deployment.wait_until_replica_has(read_replica.port(), "slave-priority", Some("0"));
+
+    runtime().block_on(async {
+        let manager = connected_manager(&deployment.url()).await;
+        lock_until(&manager, |it| *it == InForce).await;
+
+        let warnings = Warnings::record();
+        replica.kill();
+        lock_until(&manager, |it| *it == missing(replica)).await;
+
+        let checked = check(&deployment.url());
+        checked.assert(1, &format!("replica {} is not online", replica.address()));
+        assert!(
+            !checked.stdout.contains(read_replica.address()),
+            "{checked:?}"
+        );
+        assert_eq!(count_alarms(&warnings, &manager, primary), 1);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn log_warns_once_of_a_working_replica_that_sentinels_leave_out() {
+    if !may_own_servers() {
+        return;
+    }
+    let deployment = SentinelDeployment::builder().replicas(1).start();
+    let [primary, replica] = deployment.servers();
+
+    runtime().block_on(async {
+        let manager = connected_manager(&deployment.url()).await;
+        lock_until(&manager, |it| *it == InForce).await;
+
+        // Sentinels take a replica that refuses their `PING` for silent.
+        let warnings = Warnings::record();
+        set_default_user(replica, "-ping");
+        lock_until(&manager, |it| matches!(it, Off(_))).await;
+
+        let alarms = || count_alarms(&warnings, &manager, primary);
+        wait_until("the log has a warning", HANG_LIMIT, || alarms() > 0);
+        assert_eq!(alarms(), 1);
+    });
+}
+
+#[test]
+fn log_warns_each_time_that_wait_is_forbidden() {
+    if !may_own_servers() {
+        return;
+    }
+    let [primary, _replica] = primary_and_replica(&Server::builder().direct());
+    let warnings = Warnings::record();
+
+    runtime().block_on(async {
+        let manager = connected_manager(&primary.url()).await;
+        for round in 1..=2 {
+            lock_until(&manager, |it| *it == InForce).await;
+            set_default_user(&primary, "-wait");
+            lock_until(&manager, |it| *it == Off(OffReason::NoWait)).await;
+            wait_until("the log has a warning", HANG_LIMIT, || {
+                warnings.count(primary.address(), "no replica can confirm") == round
+            });
+
+            // A new connection tries the command again.
+            set_default_user(&primary, "+wait");
+            let mut kill = cmd("CLIENT");
+            kill.arg(&["KILL", "TYPE", "normal"]);
+            kill.exec(&mut primary.connection()).unwrap();
+        }
     });
 }
 
@@ -106,7 +228,11 @@ fn job_is_warned_once_when_its_replica_stops_and_later_jobs_are_silent() {
     replica.kill();
 
     let finished = job.finish();
-    finished.assert(0, "no protection against a failover: the server has had a");
+    let address = replica.address();
+    finished.assert(
+        0,
+        &format!("no protection against a failover: replica {address} is not"),
+    );
     assert_eq!(finished.stderr.lines().count(), 1, "{finished:?}");
 
     let later = Finished::of(&mut program(&primary.url(), "run --resource job -- true"));
@@ -206,6 +332,18 @@ fn restart_gives_one_holder_for_a_user_without_scripts_on_each_server() {
     });
 }
 
+fn set_default_user(server: &Server, rule: &str) {
+    let mut command = cmd("ACL");
+    command.arg(&["SETUSER", "default", rule]);
+    command.exec(&mut server.connection()).unwrap();
+}
+
+fn missing(replica: &Server) -> Protection {
+    Off(OffReason::ReplicasMissing(vec![
+        replica.public_address().into(),
+    ]))
+}
+
 fn protection(manager: &Manager, hazard: Hazard) -> Protection {
     let health = manager.health();
     health.nodes()[0].protections().against(hazard).clone()
@@ -226,9 +364,4 @@ async fn lock_until(manager: &Manager, is_wanted: impl Fn(&Protection) -> bool) 
         assert!(watch.elapsed() < HANG_LIMIT, "it stays {state}");
         sleep(Duration::from_millis(100)).await;
     }
-}
-
-/// Runs `redlock check` with a ttl that outlasts a failover.
-fn check(url: &str) -> Finished {
-    call(&[url.to_owned()], &["check", "--ttl", "2m"])
 }

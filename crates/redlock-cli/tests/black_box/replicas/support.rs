@@ -1,16 +1,17 @@
 //! Deployments with replicas, and the settings of their clients.
 
+use std::collections::BTreeSet;
 use std::env;
 use std::process::Command;
 use std::time::Duration;
 
 use redlock_tests::harness::{
-    Cluster, HANG_LIMIT, SentinelDeployment, Server, ServerBuilder, Stopwatch,
+    Cluster, HANG_LIMIT, SentinelDeployment, Server, ServerBuilder, Stopwatch, Warnings,
 };
 use redlock_tokio::{Config, Manager};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::support::redlock;
+use crate::support::{Finished, call, redlock};
 
 /// The ways in which a client can reach a primary.
 #[derive(Clone, Copy, Debug)]
@@ -146,6 +147,25 @@ pub(super) fn program(url: &str, line: &str) -> Command {
     }
     command.args(arguments.split_whitespace());
     command
+}
+
+/// Runs `redlock check` with a ttl that outlasts a failover.
+pub(super) fn check(url: &str) -> Finished {
+    call(&[url.to_owned()], &["check", "--ttl", "2m"])
+}
+
+/// Counts the warnings that a protection is off, about the node of a manager or its primary.
+pub(super) fn count_alarms(warnings: &Warnings, manager: &Manager, primary: &Server) -> usize {
+    let health = manager.health();
+    let names = BTreeSet::from([
+        health.nodes()[0].name().to_string(),
+        primary.public_address(),
+    ]);
+
+    let count = |name: &String| {
+        warnings.count(name, "no protection") + warnings.count(name, "going on without")
+    };
+    names.iter().map(count).sum()
 }
 
 /// Returns a runtime whose tasks go on while the test blocks in a call of the harness.

@@ -1,13 +1,13 @@
 //! The settings and the state that a server reports.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::{Cause, Party};
 
 use crate::redis::codec::{InfoFields, ListSource, RUN_ID, Replication, ServerState, UPTIME};
-use crate::request::Protections;
+use crate::request::{Hazard, OffReason, Protection, Protections};
 
 /// What is known of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +30,8 @@ pub struct NodeFacts {
     pub(super) shards: Vec<(Arc<str>, ServerFacts)>,
     /// The `down-after-milliseconds` of its sentinels, if it has any.
     pub(crate) down_after: Option<Duration>,
+    /// The priority of each replica that its sentinels list, by its address.
+    pub(super) replica_priorities: BTreeMap<Arc<str>, u32>,
     /// Whether the node can wait for replicas, as one with connections of the user cannot.
     pub(crate) can_await_replicas: bool,
     /// Whether the node has the URL of a server, and not of sentinels or a cluster.
@@ -81,8 +83,30 @@ impl NodeFacts {
             protections: Protections::default(),
             shards,
             down_after: None,
+            replica_priorities: BTreeMap::new(),
             can_await_replicas: true,
             has_plain_url: false,
+        }
+    }
+
+    /// Turns the protection against a failover off if a shard has none of the replicas that its
+    /// cluster expects.
+    ///
+    /// Leases go by `CLUSTER SLOTS`, which leaves out a replica that has failed.
+    pub(super) fn add_missing_replicas(&mut self) {
+        let servers = self.servers().map(|(_, server)| server);
+        let lone_shards = servers.filter(|it| it.replicas == 0);
+        let missing: Vec<_> = lone_shards
+            .flat_map(|it| it.cluster_replicas.clone())
+            .collect();
+
+        let failover = self.protections.against_mut(Hazard::Failover);
+        let has_other_reason = match failover {
+            Protection::Off(reason) => *reason != OffReason::NoReplica,
+            _ => false,
+        };
+        if !missing.is_empty() && !has_other_reason {
+            *failover = Protection::Off(OffReason::ReplicasMissing(missing));
         }
     }
 
@@ -107,11 +131,12 @@ impl NodeFacts {
             server,
             check: Ok(()),
             min_ttl: Duration::ZERO,
-            protections: Protections::from_fn(|_| crate::request::Protection::InForce),
+            protections: Protections::from_fn(|_| Protection::InForce),
             shards: Vec::new(),
             can_await_replicas: true,
             has_plain_url: false,
             down_after: None,
+            replica_priorities: BTreeMap::new(),
         }
     }
 }
@@ -127,7 +152,7 @@ pub struct ServerFacts {
     pub version: String,
     /// Whether the server is a primary or a replica.
     pub role: Role,
-    /// How many replicas are connected to it.
+    /// How many replicas are connected to it. A program that makes a backup does not count.
     pub replicas: u64,
     /// Whether the server accepts writes while it replicates another one, as KeyDB does with
     /// `active-replica yes`.
@@ -162,6 +187,12 @@ pub struct ServerFacts {
     pub(super) missing: Vec<&'static str>,
     /// Whether leases take it for a server that can evict keys, as they do if it hides its limit.
     pub(super) can_evict: bool,
+    /// How many keys it has evicted since its start or the last `CONFIG RESETSTAT`.
+    pub(super) evicted_keys: u64,
+    /// Whether it keeps a replication backlog, as it does after a replica or a backup.
+    pub(super) has_backlog: bool,
+    /// Whether it has `repl-disable-tcp-nodelay yes`, if it has replicas.
+    pub(super) delays_replication: bool,
     pub(super) is_sentinel: bool,
     /// Whether sentinels are connected to it.
     pub(super) is_monitored: bool,
@@ -169,6 +200,8 @@ pub struct ServerFacts {
     pub(super) hides_replicas: bool,
     /// The slots of a cluster that it is migrating or importing.
     pub(super) open_slots: Vec<u16>,
+    /// The addresses of the replicas that its cluster could promote, even of those that are down.
+    pub(super) cluster_replicas: Vec<Arc<str>>,
     /// The addresses of its replicas that do not get its writes at once.
     pub(super) replicas_behind: Vec<String>,
     /// Why it refuses `WAIT`, if it has replicas.
@@ -211,6 +244,9 @@ impl ServerFacts {
     pub(super) fn from_info(text: &str) -> Self {
         let mut state = ServerState::default();
         state.add_fields(text);
+        let backups = state.replication.as_mut().map(Replication::remove_backups);
+        let backups = backups.unwrap_or_default() as u64;
+
         let run = state.run.as_ref();
         let replication = state.replication.as_ref();
         let can_evict = state.evictable_memory().is_some();
@@ -230,7 +266,8 @@ impl ServerFacts {
                 Some(replication) if !replication.is_primary => Role::Replica,
                 _ => Role::Primary,
             },
-            replicas: info.number("connected_slaves"),
+            replicas: info.number("connected_slaves").saturating_sub(backups),
+            has_backlog: state.lineage.is_some_and(|it| it.has_backlog()),
             hides_replicas: replication.is_some_and(|it| it.source == ListSource::Hidden),
             replicas_behind: replication.map(replicas_behind).unwrap_or_default(),
             active_replication: field("role") == Some("active-replica"),
@@ -238,6 +275,7 @@ impl ServerFacts {
             appendonly: field(AOF_ENABLED) == Some("1"),
             maxmemory: memory.limit.unwrap_or(0),
             can_evict,
+            evicted_keys: state.evicted_keys.unwrap_or_default(),
             maxmemory_policy: memory.policy.into(),
             shard: field("cluster_enabled") == Some("1"),
             is_sentinel: field("sentinel_masters").is_some(),
@@ -267,6 +305,7 @@ impl ServerFacts {
         }
         self.active_replication |= other.active_replication;
         self.uptime = self.uptime.min(other.uptime);
+        self.evicted_keys = self.evicted_keys.max(other.evicted_keys);
         self.appendonly &= other.appendonly;
         if other.eviction() > self.eviction() {
             self.can_evict = other.can_evict;

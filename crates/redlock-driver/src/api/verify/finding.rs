@@ -44,7 +44,7 @@ pub enum Severity {
 ///
 /// `Replica`, `ActiveReplication`, `SameServer`, `SharedKeys`, `Shard`, `SameCluster`,
 /// `SeveralServers`, `SplitSentinels` and `RestartGuardUnsupported` are errors. `MayEvict` is one
-/// if the server has a memory limit.
+/// if the server has a memory limit and the connections are your own, which notice no eviction.
 /// `Unreachable` and `NoLease` are errors unless the cause is transient and a majority works, or
 /// only extending fails and renewal is off. All others are warnings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -242,6 +242,19 @@ pub enum FindingKind {
         /// Why the protection is off. `None` if its state is unknown.
         reason: Option<OffReason>,
     },
+    /// The server has evicted keys, and can do so again. It grants no lease while it does.
+    #[non_exhaustive]
+    HasEvicted {
+        /// Its `evicted_keys`.
+        keys: u64,
+    },
+    /// The server has a replication backlog, and no other sign of a replica. Both a backup and a
+    /// replica that is gone leave one.
+    #[non_exhaustive]
+    BacklogWithoutReplica,
+    /// The server has `repl-disable-tcp-nodelay yes`, so a replica can take 40 ms to confirm a write.
+    #[non_exhaustive]
+    DelayedReplication,
 }
 
 impl FindingKind {
@@ -285,6 +298,9 @@ impl FindingKind {
             Self::UnusedSentinels => "unused-sentinels",
             Self::FailoverByAddress => "failover-by-address",
             Self::Unprotected { .. } => "unprotected",
+            Self::HasEvicted { .. } => "has-evicted",
+            Self::BacklogWithoutReplica => "backlog-without-replica",
+            Self::DelayedReplication => "delayed-replication",
         }
     }
 }

@@ -21,7 +21,7 @@ use futures_util::future::{join, join_all};
 use redis::cmd;
 use redlock_core::{
     Cause, CauseKind, Config, Error, Fault, FencingUnsupported, Instant, NotAcquired, Operation,
-    Outcome, Renewal,
+    Outcome, Problem, Renewal,
 };
 
 use self::facts::ServerReport;
@@ -49,12 +49,16 @@ impl TopologyReport {
     /// `tried` has the result of the trial lease at each node, which had a fencing token if
     /// `fencing` is true. `of_connections` are the findings that do not follow from these.
     pub(crate) fn new(
-        nodes: Vec<NodeFacts>,
+        mut nodes: Vec<NodeFacts>,
         tried: &[Tried],
         config: &Config,
         fencing: bool,
         of_connections: Vec<Finding>,
     ) -> Self {
+        if config.follows_replicas() {
+            nodes.iter_mut().for_each(NodeFacts::add_missing_replicas);
+        }
+
         let mut findings = rules::check(&nodes, tried, config, fencing);
         findings.extend(of_connections);
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
@@ -74,13 +78,14 @@ impl<R: Runtime> Manager<R> {
     ///
     /// It acquires, extends and releases a trial lease on each node, and asks each server for its
     /// settings. On a cluster it does so with each primary. It finds:
-    /// - nodes on which no lease can be held
+    /// - nodes on which no lease can be held, and the commands that they lack for that
     /// - replicas, shards of a cluster, and servers that are given twice under different names
     /// - a host name or a load balancer that leads to several primaries. That search makes ten
     ///   connections, and fewer if `limit` is less than twenty times the time for one
     /// - sentinels that know too few others for their quorum, or go on naming different primaries.
     ///   After a start or a failover they get 5 s to agree, which `limit` must allow for
-    /// - servers that may evict or forget locks, or that drop transactions when they restart
+    /// - servers that have evicted keys, may evict or forget locks, or drop transactions when they
+    ///   restart
     /// - slots of a cluster that are being moved
     /// - sentinels that cannot be asked, replicas that are not in sync, and failovers that take
     ///   longer than a lease lasts
@@ -154,11 +159,11 @@ impl<R: Runtime> Manager<R> {
             let (queried, tried) = join(join_all(queries), leases.hold(&runtime, deadline)).await;
             let (mut facts, findings): (Vec<_>, Vec<_>) = queried.into_iter().unzip();
 
-            // `down_after` is how long sentinels wait before they count a primary as down. It is
-            // known only while the node is connected to them, so it is read before `leases` is
-            // dropped.
+            // What sentinels report is known only while the node is connected to them, so it is
+            // read before `leases` is dropped.
             for (facts, node) in facts.iter_mut().zip(nodes.iter()) {
                 facts.down_after = node.down_after();
+                facts.replica_priorities = node.replica_priorities().unwrap_or_default();
                 facts.protections = node.protections();
             }
 
@@ -308,6 +313,20 @@ fn call(
     Some(async { query::call(connection.await?, command).await })
 }
 
+/// Names the commands of a lease that the server of `key` does not have, if it finds any in time.
+async fn missing_commands(
+    runtime: &impl Runtime,
+    deadline: Instant,
+    node: &Node,
+    key: &str,
+) -> Option<String> {
+    let connection = node.open(key)?;
+    let ask = async { Ok(query::missing_commands(connection.await?).await) };
+
+    let missing = within(runtime, deadline, ask).await.ok()?;
+    (!missing.is_empty()).then(|| missing.join(", "))
+}
+
 async fn within<T>(
     runtime: &impl Runtime,
     deadline: Instant,
@@ -439,7 +458,7 @@ impl<R: Runtime> TrialLeases<R> {
         trial: BegunTrial<R>,
     ) -> Tried {
         let BegunTrial { key, lease } = trial;
-        let tried = match lease {
+        let mut tried = match lease {
             Some(Ok(lease)) => self.extend_and_release(runtime, deadline, lease).await,
             Some(Err(tried)) => tried,
             None => Tried::Failed(
@@ -447,6 +466,14 @@ impl<R: Runtime> TrialLeases<R> {
                 node.explain_timeout(Some(&key), Cause::new(CauseKind::Timeout)),
             ),
         };
+
+        // The error of a script does not name the command that the server lacks.
+        if let Tried::Failed(_, cause) = &mut tried
+            && cause.problem() == Problem::NotInScripts
+            && let Some(missing) = missing_commands(runtime, deadline, node, &key).await
+        {
+            *cause = cause.clone().and(format!(" (the server lacks {missing})"));
+        }
 
         if let Some(fence) = self.fence(&key)
             && let Some(delete) = call(node, &key, cmd("DEL").arg(&*fence))

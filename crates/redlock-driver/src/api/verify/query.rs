@@ -1,6 +1,7 @@
 //! Asks a server for its settings and state.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
@@ -43,7 +44,7 @@ pub(crate) async fn query(
         facts.replicas = ask(connection, wait_for_none()).await.unwrap_or_default();
     }
     if facts.replicas > 0 {
-        read_failover_times(connection, &mut facts).await;
+        read_replication_settings(connection, &mut facts).await;
         facts.wait_refusal = wait_refusal(connection).await;
     }
     if facts.shard {
@@ -63,7 +64,15 @@ fn wait_for_none() -> Cmd {
 
 /// Returns why the server refuses `WAIT`.
 async fn wait_refusal(connection: &impl Connection) -> Option<Cause> {
-    let reply = match connection.call(wait_for_none()).await {
+    refusal_of(connection, wait_for_none()).await?;
+
+    // Kvrocks refuses only a wait for no replica. One for a replica can block a connection that the
+    // user shares, so it comes second.
+    refusal_of(connection, cmd("WAIT").arg(1).arg(1).to_owned()).await
+}
+
+async fn refusal_of(connection: &impl Connection, wait: Cmd) -> Option<Cause> {
+    let reply = match connection.call(wait).await {
         Ok(value) => codec::reply(value),
         Err(error) => codec::error_reply(&error).ok()?,
     };
@@ -125,15 +134,21 @@ async fn read_settings(connection: &impl Connection, facts: &mut ServerFacts) {
     facts.active_replication |= is_on(active_replica.as_deref());
 }
 
-/// Reads the settings that delay a failover, and keeps those that apply to this server.
-async fn read_failover_times(connection: &impl Connection, facts: &mut ServerFacts) {
+/// Reads the settings that delay a failover or a confirmation, and keeps those that apply to this
+/// server.
+async fn read_replication_settings(connection: &impl Connection, facts: &mut ServerFacts) {
     let number = async |name| setting(connection, name).await?.parse().ok();
     let copy = join(
         setting(connection, "repl-diskless-sync"),
         number("repl-diskless-sync-delay"),
     );
-    let ((diskless, delay), node_timeout) = join(copy, number("cluster-node-timeout")).await;
+    let others = join(
+        number("cluster-node-timeout"),
+        setting(connection, "repl-disable-tcp-nodelay"),
+    );
+    let ((diskless, delay), (node_timeout, disables_nodelay)) = join(copy, others).await;
 
+    facts.delays_replication = is_on(disables_nodelay.as_deref());
     if is_on(diskless.as_deref()) {
         facts.copy_delay = delay.map(Duration::from_secs);
     }
@@ -164,10 +179,28 @@ async fn read_cluster(
     facts.shard = !reaches_all_keys;
     facts.cluster = members(&nodes);
     facts.open_slots = open_slots(&nodes);
+    facts.cluster_replicas = own_replicas(&nodes);
 }
 
 fn is_on(setting: Option<&str>) -> bool {
     setting == Some("yes")
+}
+
+/// Returns the commands that the scripts of a lease call, and that the server does not have.
+///
+/// Each is sent without arguments, so it is never executed. A server reports an unknown command
+/// before it checks arguments and permissions.
+pub(crate) async fn missing_commands(connection: impl Connection) -> Vec<&'static str> {
+    let mut missing = Vec::new();
+    for name in ["SET", "GET", "DEL", "PEXPIRE", "PSETEX", "EXISTS", "INCR"] {
+        let problem = call_server(&connection, cmd(name)).await.err();
+        let problem = problem.map(|cause| cause.problem());
+
+        if let Some(Problem::UnknownCommand | Problem::UnknownRead) = problem {
+            missing.push(name);
+        }
+    }
+    missing
 }
 
 /// Sends a command, and returns only whether it succeeded.
@@ -226,17 +259,34 @@ fn members(nodes: &str) -> BTreeSet<String> {
         .collect()
 }
 
+/// Returns whether the member in a line of `CLUSTER NODES` has this flag.
+fn has_flag(line: &str, flag: &str) -> bool {
+    let flags = line.split(' ').nth(2).unwrap_or_default();
+    flags.split(',').any(|it| it == flag)
+}
+
+/// Returns the addresses of the replicas that could replace the server that has replied to
+/// `CLUSTER NODES`. A line begins with `ID ADDRESS@BUS_PORT FLAGS ID_OF_PRIMARY`.
+fn own_replicas(nodes: &str) -> Vec<Arc<str>> {
+    let own_line = nodes.lines().find(|line| has_flag(line, "myself"));
+    let Some(own_id) = own_line.and_then(|line| line.split(' ').next()) else {
+        return Vec::new();
+    };
+
+    nodes
+        .lines()
+        .filter(|line| line.split(' ').nth(3) == Some(own_id) && !has_flag(line, "nofailover"))
+        .filter_map(|line| line.split([' ', '@']).nth(1))
+        .map(Arc::from)
+        .collect()
+}
+
 /// The slots of the server that has replied to `CLUSTER NODES`. They are at the end of its own
 /// line, such as `0-5460 7000 [93-<-07c3]`.
 fn own_ranges(nodes: &str) -> impl Iterator<Item = &str> {
-    let is_own = |line: &&str| {
-        line.split(' ')
-            .nth(2)
-            .is_some_and(|flags| flags.split(',').any(|flag| flag == "myself"))
-    };
     nodes
         .lines()
-        .filter(is_own)
+        .filter(|line| has_flag(line, "myself"))
         .flat_map(|line| line.split(' ').skip(8))
 }
 

@@ -73,6 +73,17 @@ impl FindingKind {
                  ones. Without eviction, it would refuse the writes of all programs: see docs/operations.md#how-do-i-set-up-a-node"
                     .to_owned()
             }
+            Self::HasEvicted { .. } => {
+                "keep locks on a separate Redis, or give this one more memory, and then reset its count with \
+                 CONFIG RESETSTAT: see docs/operations.md#eviction"
+                    .to_owned()
+            }
+            Self::BacklogWithoutReplica => "if it should have a replica, bring that back before any failover".to_owned(),
+            Self::DelayedReplication => {
+                "if one lock needs more uses, ask the server's owner to turn that off, which costs bandwidth to the \
+                 replicas"
+                    .to_owned()
+            }
             Self::ForgetsOnRestart { .. } | Self::ForgetsOnCrash { .. } | Self::ForgetsWhileSaving => {
                 "the restart guard keeps held leases, unless it is turned off. Queue items and hold_at_least need \
                  persistence, and changing that can erase the server's keys or slow down other programs: see \
@@ -144,6 +155,10 @@ const fn remedy_for_protection(reason: Option<&OffReason>) -> &'static str {
         Some(OffReason::NoReplica) => {
             "begin no failover until a replica is online. If the server is meant to run alone, this \
              warning ends after its repl-backlog-ttl"
+        }
+        Some(OffReason::ReplicasMissing(_)) => {
+            "begin no failover until that replica is back. If it is gone for good, see \
+             docs/operations/monitoring.md#protections"
         }
         Some(OffReason::ReplicasLeftOut(_)) => "begin no failover until that replica has caught up",
     }
@@ -245,6 +260,16 @@ impl fmt::Display for FindingKind {
                 let policy = printable(policy);
                 write!(f, "would evict locks if it had a memory limit (maxmemory-policy {policy})")
             }
+            Self::HasEvicted { keys } => {
+                write!(f, "has evicted keys (evicted_keys {keys}), and loses held leases whenever it is full")
+            }
+            Self::BacklogWithoutReplica => {
+                f.write_str("has a replication backlog and no replica, as after a backup or the loss of a replica")
+            }
+            Self::DelayedReplication => f.write_str(
+                "can take 40 ms to get each write confirmed, which limits one lock to about 20 uses a second \
+                 (repl-disable-tcp-nodelay yes)",
+            ),
             Self::ForgetsOnRestart { snapshots: true } => {
                 f.write_str("forgets the locks since its last snapshot when it restarts")
             }

@@ -19,6 +19,7 @@ mod task;
 mod warnings;
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::mem::DropGuard;
 use std::sync::{Arc, Mutex, Weak};
@@ -280,8 +281,8 @@ impl Sentinels {
         let connect =
             |attempt| async move { self.connect(runtime, &attempt, Purpose::Requests).await };
         if let Ok(primary) = within(runtime, DIAL_TIMEOUT, &Progress::default(), connect).await {
-            // A wait for no replica returns at once.
-            let reply = primary.call(cmd("WAIT").arg(0).arg(1).to_owned()).await;
+            // Kvrocks refuses a wait for no replica.
+            let reply = primary.call(cmd("WAIT").arg(1).arg(1).to_owned()).await;
             let refusal = value_or_cause(reply, &self.0.primary)
                 .err()
                 .filter(is_refusal);
@@ -304,6 +305,13 @@ impl Sentinels {
         let groups = lock(&self.0.groups);
         let group = Group::all(&groups).last()?;
         group.read(|machine| machine.roster().down_after())
+    }
+
+    /// Returns the priority of each replica that the sentinels list, while they are followed.
+    pub(crate) fn replica_priorities(&self) -> Option<BTreeMap<Arc<str>, u32>> {
+        let groups = lock(&self.0.groups);
+        let group = Group::all(&groups).last()?;
+        Some(group.read(|machine| machine.roster().replica_priorities()))
     }
 
     /// Says for each sentinel why it has not named a primary.

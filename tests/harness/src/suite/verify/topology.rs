@@ -198,16 +198,10 @@ pub async fn eviction_missing_persistence_and_replicas_are_found<R: Adapter>() {
         .await
         .unwrap();
     let kinds = kinds(&report);
-    assert_matches!(
-        kinds[..2],
-        [
-            FindingKind::Replica,
-            FindingKind::MayEvict { limited: true, .. }
-        ] | [
-            FindingKind::MayEvict { limited: true, .. },
-            FindingKind::Replica
-        ]
-    );
+    assert_eq!(kinds[0], &FindingKind::Replica);
+    let may_evict = |it: &&Finding| matches!(it.kind, FindingKind::MayEvict { limited: true, .. });
+    let may_evict = report.findings.iter().find(may_evict).unwrap();
+    assert_eq!(may_evict.severity, Severity::Warning);
     assert!(
         kinds.contains(&&FindingKind::ForgetsOnRestart { snapshots: false }),
         "{kinds:?}"

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use redlock_core::Config;
 
-use crate::api::verify::facts::NodeFacts;
+use crate::api::verify::facts::{NodeFacts, Role, ServerFacts};
 use crate::api::verify::finding::{Finding, FindingKind, Severity};
+use crate::request::{Hazard, Protection};
 
 /// Warns of replicas that lack locks, and of failovers that a client can miss or that take longer
 /// than a lease lasts.
@@ -34,10 +35,25 @@ pub(super) fn check(node: &NodeFacts, config: &Config, findings: &mut Vec<Findin
             warn(FindingKind::FailoverByAddress);
         }
 
-        if relies_on_replicas && !server.replicas_behind.is_empty() {
-            warn(FindingKind::ReplicaNotInSync {
-                replicas: server.replicas_behind.clone(),
-            });
+        // With another sign of a replica, the protection is off and has a finding of its own.
+        let is_off = matches!(
+            node.protections.against(Hazard::Failover),
+            Protection::Off(_)
+        );
+        let is_lone_primary = server.role == Role::Primary && server.replicas == 0;
+        if is_lone_primary && server.has_backlog && !is_off {
+            warn(FindingKind::BacklogWithoutReplica);
+        }
+
+        let waits_for_replicas = goes_on_alone || config.replicas() > 0;
+        if server.delays_replication && waits_for_replicas && node.can_await_replicas {
+            warn(FindingKind::DelayedReplication);
+        }
+
+        let mut replicas = server.replicas_behind.clone();
+        replicas.retain(|address| may_be_promoted(node, server, address));
+        if relies_on_replicas && !replicas.is_empty() {
+            warn(FindingKind::ReplicaNotInSync { replicas });
         }
 
         if config.replicas() > 0
@@ -59,13 +75,25 @@ pub(super) fn check(node: &NodeFacts, config: &Config, findings: &mut Vec<Findin
     }
 }
 
+/// Returns whether a failover could promote the replica at this address.
+fn may_be_promoted(node: &NodeFacts, server: &ServerFacts, address: &str) -> bool {
+    let listed = &node.replica_priorities;
+    if let Some(priority) = listed.get(address) {
+        return *priority > 0;
+    }
+
+    // Sentinels find a new replica within 10 s, and cannot promote it until then. Unless the server
+    // has more replicas than they list, they know this one by another name.
+    let has_just_joined = !listed.is_empty() && server.replicas > listed.len() as u64;
+    !has_just_joined
+}
+
 /// How long an election or a small copy takes, and a client to find the server then.
 const RECOVERY: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::verify::facts::ServerFacts;
 
     fn found(
         server: ServerFacts,

@@ -14,6 +14,7 @@ use super::facts::{AOF_ENABLED, Eviction, NodeFacts, Role, ServerFacts};
 use super::finding::{Finding, FindingKind, Severity};
 use super::trial::Tried;
 use crate::redis::codec::{RUN_ID, UPTIME};
+use crate::request::{Hazard, OffReason, Protection};
 
 /// Returns all findings: of each node, of each server, and of the nodes together.
 ///
@@ -38,6 +39,7 @@ pub(super) fn check(
     for (node, (name, server)) in servers {
         let follows_replicas = config.follows_replicas() && node.can_await_replicas;
         check_server(name, server, config, follows_replicas, &mut findings);
+        check_eviction(node, name, server, &mut findings);
 
         let may_lose_keys = server.eviction() != Eviction::Never || !forgets(server).is_empty();
         if fencing && may_lose_keys {
@@ -132,17 +134,6 @@ fn check_server(
         add(Severity::Warning, FindingKind::OpenSlots { slots });
     }
 
-    if server.eviction() != Eviction::Never {
-        let limited = server.eviction() == Eviction::Possible;
-        let severity = if limited {
-            Severity::Error
-        } else {
-            Severity::Warning
-        };
-        let policy = server.maxmemory_policy.clone();
-        add(severity, FindingKind::MayEvict { policy, limited });
-    }
-
     for kind in forgets(server) {
         add(Severity::Warning, kind);
     }
@@ -186,6 +177,35 @@ fn check_server(
                 ttl,
             },
         );
+    }
+}
+
+/// Reports a server that can evict keys, and whether it has done so. If it grants no lease, the trial
+/// lease reports that.
+fn check_eviction(
+    node: &NodeFacts,
+    name: &Arc<str>,
+    server: &ServerFacts,
+    findings: &mut Vec<Finding>,
+) {
+    if server.eviction() == Eviction::Never {
+        return;
+    }
+    let mut add = |severity, kind| findings.push(Finding::at(name, severity, kind));
+
+    let limited = server.eviction() == Eviction::Possible;
+    let protection = node.protections.against(Hazard::Eviction);
+    let severity = if limited && *protection == Protection::Off(OffReason::OwnConnections) {
+        Severity::Error
+    } else {
+        Severity::Warning
+    };
+    let policy = server.maxmemory_policy.clone();
+    add(severity, FindingKind::MayEvict { policy, limited });
+
+    let keys = server.evicted_keys;
+    if limited && keys > 0 {
+        add(Severity::Warning, FindingKind::HasEvicted { keys });
     }
 }
 
@@ -294,6 +314,7 @@ mod tests {
     use redlock_core::{Cause, CauseKind, Operation};
 
     use super::*;
+    use crate::request::Protections;
 
     fn sound(name: &str) -> NodeFacts {
         let server = ServerFacts {
@@ -469,6 +490,8 @@ mod tests {
                         server.maxmemory_policy = "allkeys-lru".into();
                         server.maxmemory = 1;
                     });
+                    let off = |_| Protection::Off(OffReason::OwnConnections);
+                    nodes[0].protections = Protections::from_fn(off);
                 },
                 Severity::Error,
                 "node a: may evict locks (maxmemory-policy allkeys-lru)",

@@ -22,6 +22,7 @@ use super::pipeline::{
 use super::requests::repeated_releases::PendingReleases;
 use super::requests::waiting::WaitingRequests;
 use crate::redis::sentinel::rules::KnownReplicas;
+use crate::redis::sentinel::rules::replicas::Candidates;
 use crate::redis::sentinel::{FailoverState, Verdict, View, ViewChange};
 use crate::request::{NodeState, RequestId};
 
@@ -55,6 +56,11 @@ impl<S> SentinelState<S> {
 
     pub(super) const fn verdict(&self) -> &Verdict {
         &self.failover.view().verdict
+    }
+
+    /// Returns the replicas that the sentinels list, if they have done so.
+    pub(super) const fn candidates(&self) -> Option<&Candidates> {
+        self.failover.view().candidates()
     }
 
     /// Returns who says which replica would be promoted first.

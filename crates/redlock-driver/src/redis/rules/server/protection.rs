@@ -3,7 +3,8 @@
 use std::mem;
 use std::sync::Arc;
 
-use crate::redis::codec::{Lineage, ListSource, RunReply, ServerState, Support};
+use crate::redis::codec::{Lineage, ListSource, Replication, RunReply, ServerState, Support};
+use crate::redis::sentinel::rules::replicas::Candidates;
 use crate::request::{Hazard, NodeSettings, OffReason, Protection, Protections};
 
 /// What one node has concluded from the replies of its server.
@@ -15,6 +16,8 @@ pub(crate) struct ProtectionReview {
     replication: Replicated,
     /// Whether the last list has a replica that is online.
     has_online_replica: bool,
+    /// The addresses of the replicas that were online last. Empty if they were only counted.
+    last_online: Vec<Arc<str>>,
     /// The states of the last review.
     last: Protections,
 }
@@ -24,7 +27,8 @@ pub(crate) struct ProtectionReview {
 enum Replicated {
     Unknown,
     No,
-    /// The server has a replica, or has had one.
+    /// The server has a replica. Or it has a backlog, and this client has seen a replica or the
+    /// server was promoted.
     Yes,
 }
 
@@ -46,6 +50,7 @@ impl ProtectionReview {
             run_id: None,
             replication: Replicated::Unknown,
             has_online_replica: false,
+            last_online: Vec::new(),
             last: Protections::default(),
         }
     }
@@ -71,6 +76,25 @@ impl ProtectionReview {
         mem::replace(&mut self.run_id, run_id) != self.run_id
     }
 
+    /// Takes the protection against a failover that the other connections of the manager have found.
+    ///
+    /// A new queue or a call of `verify` has never seen a replica that is gone. It would otherwise
+    /// report that the protection is not needed.
+    pub(crate) fn on_shared_state(&mut self, failover: &Protection) {
+        if self.replication != Replicated::Unknown {
+            return;
+        }
+
+        match failover {
+            Protection::InForce | Protection::Off(OffReason::NoReplica) => {}
+            Protection::Off(
+                OffReason::ReplicasMissing(addresses) | OffReason::ReplicasLeftOut(addresses),
+            ) => self.last_online.clone_from(addresses),
+            Protection::Unknown | Protection::NotNeeded | Protection::Off(_) => return,
+        }
+        self.replication = Replicated::Yes;
+    }
+
     /// Takes the reply to a query. Returns whether it says anything about replicas.
     #[inline]
     pub(crate) fn on_reply(&mut self, reply: &ServerState) -> bool {
@@ -85,11 +109,19 @@ impl ProtectionReview {
         }
 
         self.has_online_replica = list.online.iter().any(|it| !it.is_backup());
-        let has_replica =
-            self.has_online_replica || list.count_syncing() > 0 || list.in_cluster > 0;
+        if self.has_online_replica {
+            self.remember_online(list);
+        }
+
+        // While the first replica of a lone server waits for its copy, no protection has ended.
+        let is_replica_returning = list.count_syncing() > 0 && self.replication != Replicated::No;
+        let has_replica = self.has_online_replica || is_replica_returning || list.in_cluster > 0;
+
+        // A backup leaves a backlog too, so that alone is no sign of a replica.
+        let has_seen_replica = self.replication == Replicated::Yes;
         let has_had_replica = match &reply.lineage {
-            Some(lineage) => lineage.has_backlog(),
-            None => self.replication == Replicated::Yes,
+            Some(lineage) => lineage.has_backlog() && (has_seen_replica || lineage.was_promoted()),
+            None => has_seen_replica,
         };
 
         self.replication = if has_replica || has_had_replica {
@@ -98,6 +130,16 @@ impl ProtectionReview {
             Replicated::No
         };
         true
+    }
+
+    fn remember_online(&mut self, list: &Replication) {
+        self.last_online.clear();
+
+        if list.source == ListSource::Listed {
+            let replicas = list.online.iter().filter(|it| !it.is_backup());
+            let addresses = replicas.map(|it| Arc::clone(&it.address));
+            self.last_online.extend(addresses);
+        }
     }
 
     /// Returns this state if it differs from the last one of its hazard.
@@ -125,17 +167,27 @@ impl ProtectionReview {
         }
     }
 
+    /// Returns whether the last review has found this protection in force.
+    pub(crate) fn was_in_force(&self, hazard: Hazard) -> bool {
+        *self.last.against(hazard) == Protection::InForce
+    }
+
+    /// Returns the protection against a failover. `candidates` are the replicas that sentinels list.
     #[inline]
     pub(crate) fn against_failover(
         &self,
         server: &ServerState,
         confirmation: Confirmation,
+        candidates: Option<&Candidates>,
     ) -> Protection {
         let lacks_wait = server.wait.refusal().is_some() || server.info == Support::Closes;
+        let is_replica_expected = candidates.is_some_and(|it| it.promotable().next().is_some());
+        let is_alone = self.replication == Replicated::No && !is_replica_expected;
+        let has_only_read_replicas = candidates.is_some_and(Candidates::have_all_priority_0);
 
         match confirmation {
             _ if self.settings.replicas > 0 => Protection::InForce,
-            _ if self.replication == Replicated::No => Protection::NotNeeded,
+            _ if is_alone || has_only_read_replicas => Protection::NotNeeded,
             _ if !self.settings.follows_replicas => Protection::Off(OffReason::Setting),
             _ if lacks_wait => Protection::Off(OffReason::NoWait),
             Confirmation::Without(addresses) => {
@@ -149,7 +201,24 @@ impl ProtectionReview {
             Confirmation::Enough if server.wait == Support::NotAsked => Protection::Unknown,
             Confirmation::Enough => Protection::InForce,
             Confirmation::None if self.replication == Replicated::Unknown => Protection::Unknown,
-            Confirmation::None => Protection::Off(OffReason::NoReplica),
+            Confirmation::None => Protection::Off(self.missing_replicas(candidates)),
+        }
+    }
+
+    /// Names the replicas that the sentinels expect, or else those that were online last.
+    #[cold]
+    fn missing_replicas(&self, candidates: Option<&Candidates>) -> OffReason {
+        let expected = candidates.into_iter().flat_map(Candidates::promotable);
+        let mut addresses: Vec<_> = expected.cloned().collect();
+        if addresses.is_empty() {
+            addresses.clone_from(&self.last_online);
+        }
+        addresses.sort();
+
+        if addresses.is_empty() {
+            OffReason::NoReplica
+        } else {
+            OffReason::ReplicasMissing(addresses)
         }
     }
 

@@ -9,7 +9,7 @@ mod sentinel;
 mod tests;
 
 use std::cmp;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -259,6 +259,21 @@ impl Roster {
     pub(super) fn min_round_trip(&self) -> Duration {
         let round_trips = self.not_failed().map(Sentinel::round_trip);
         round_trips.min().unwrap_or_default()
+    }
+
+    /// Returns the priority of each replica that a sentinel lists, by its name.
+    pub(crate) fn replica_priorities(&self) -> BTreeMap<Arc<str>, u32> {
+        let lists = self.iter().filter_map(Sentinel::replicas);
+        let replicas = lists.filter_map(|it| it.value.as_deref().ok()).flatten();
+
+        // Until a sentinel has reached a replica, it reports the default. So the lowest counts.
+        let mut priorities = BTreeMap::new();
+        for replica in replicas {
+            let lowest = priorities.entry(Arc::clone(&replica.name));
+            let lowest = lowest.or_insert(replica.priority);
+            *lowest = replica.priority.min(*lowest);
+        }
+        priorities
     }
 
     /// Returns the median of the sentinels' `down-after-milliseconds`.

@@ -148,7 +148,8 @@ fn successor_gets_the_last_release_and_not_the_extension_that_has_waited() {
     node.other = Some(Node::new(PROMOTED).server);
     node.pass(1_000);
     assert_begins_again(node.result(extension).cloned().unwrap());
-    let ended = ProtectionEvent::Ended(Hazard::Failover, OffReason::NoReplica);
+    let missing = OffReason::ReplicasMissing(vec!["a:1".into()]);
+    let ended = ProtectionEvent::Ended(Hazard::Failover, missing);
     assert_eq!(node.notices, [Notice::Protection(ended), Notice::Successor]);
     assert_eq!(node.server.take_count("EVAL"), 1);
 

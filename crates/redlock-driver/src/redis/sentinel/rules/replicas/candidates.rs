@@ -157,6 +157,22 @@ impl Candidates {
         (!are_all_left_out).then_some(u32::MAX)
     }
 
+    /// Returns the names of the replicas without the priority 0, even of those that are down.
+    pub(crate) fn promotable(&self) -> impl Iterator<Item = &Arc<str>> {
+        let promotable = self.0.iter().filter(|it| it.priority > 0);
+        promotable.filter_map(|it| it.names.first())
+    }
+
+    /// Returns whether there are replicas, and all have the priority 0.
+    pub(crate) fn have_all_priority_0(&self) -> bool {
+        !self.0.is_empty() && self.0.iter().all(|it| it.priority == 0)
+    }
+
+    /// Returns whether the replica at this address is listed with the priority 0.
+    pub(crate) fn has_priority_0(&self, address: &Arc<str>) -> bool {
+        self.find(address).is_some_and(|it| it.priority == 0)
+    }
+
     /// Returns whether no replica is left out, and all have the same priority.
     pub(crate) fn are_all_first(&self) -> bool {
         let first = self.0.first().and_then(CandidateReplica::rank);
