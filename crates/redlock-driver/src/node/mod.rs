@@ -291,11 +291,6 @@ impl Node {
         }
     }
 
-    /// Returns the primary of a cluster that would get the watch of a lease.
-    pub(crate) fn primary_of(&self, watch: &Request) -> Option<Arc<str>> {
-        self.backend()?.primary_of(watch)
-    }
-
     /// Watches a key, if the node can report its changes.
     pub(crate) fn watch(&self, key: &Arc<str>) -> Option<Box<dyn KeyWatch>> {
         self.backend()?.watch(key)

@@ -14,6 +14,7 @@ use crate::redis::codec::ServerState;
 use crate::redis::slot_rules::hash_slot;
 use crate::redis::socket::AnyConnection;
 use crate::redis::{Endpoint, Members, Sentinels, Split, SplitSearch};
+use crate::request::Request;
 
 impl Node {
     /// Says which of its sentinels cannot be asked.
@@ -119,6 +120,14 @@ impl Node {
             .map()
             .owner(hash_slot(key.as_bytes()))
             .cloned()
+    }
+
+    /// Does the same for the watch of a lease. That of a claim goes to the primary of its queue.
+    pub(crate) fn shard_of_watch(&self, watch: &Request) -> Option<Arc<str>> {
+        match self.backend()?.as_claims() {
+            Some(claims) => claims.node().shard_of(&claims.to_parked(watch.clone()).key),
+            None => self.shard_of(&watch.key),
+        }
     }
 
     /// Opens a connection, or returns that of the user. Returns `None` if the node is not a Redis

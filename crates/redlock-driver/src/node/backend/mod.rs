@@ -83,10 +83,6 @@ pub(super) trait Backend: Send + Sync {
         None
     }
 
-    fn primary_of(&self, _: &Request) -> Option<Arc<str>> {
-        None
-    }
-
     fn watch(&self, _: &Arc<str>) -> Option<Box<dyn KeyWatch>> {
         None
     }

@@ -342,13 +342,6 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
             .for_each(|connection| either!(connection, it => it.close()));
     }
 
-    fn primary_of(&self, watch: &Request) -> Option<Arc<str>> {
-        match &self.first {
-            Managed::Primary(_) => None,
-            Managed::Cluster(cluster) => cluster.owner(&watch.key),
-        }
-    }
-
     fn watch(&self, key: &Arc<str>) -> Option<Box<dyn KeyWatch>> {
         let (_, connection) = self.instance();
         either!(connection, it => it.watch(key))
