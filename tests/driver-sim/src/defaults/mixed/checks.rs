@@ -88,6 +88,9 @@ pub(super) async fn compare_health(world: &World, processes: &[Process], choices
     if !choices.one_in(4) {
         let fault = choices.one_of(&faults);
         world.state().disturb_replica(primary, fault, 50_000);
+        world
+            .state()
+            .expect_late_confirmations(world.now() + 50_000);
     }
 
     for process in processes {
