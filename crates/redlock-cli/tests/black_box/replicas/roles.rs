@@ -28,7 +28,7 @@ fn writable_replica_gets_no_lease_and_no_item_on_each_server() {
         assert!(error.contains("READONLY"), "{error}");
         queue.add("item", "").await.unwrap_err();
         assert_eq!(replica.keys(), [""; 0]);
-        assert_eq!(manager.holder(&resource("job")).await.unwrap(), None);
+        assert_eq!(manager.holder(resource("job")).await.unwrap(), None);
 
         // The open connections stay at the replica.
         address.set_target(primary.public_address());
@@ -60,14 +60,14 @@ fn holder_is_told_before_a_promoted_replica_grants_its_lock_on_each_server() {
 
         let rival = manager(&address.url()).lock(resource("job"));
         let (second, took) = timed(rival.try_acquire()).await;
-        second.unwrap();
+        let _second = second.unwrap();
         assert!(took >= ms(1_000), "{took:?}");
         assert!(!first.is_valid());
 
         // Later clients find the mark of the promotion.
         let later = manager(&address.url()).lock(resource("other"));
         let (third, took) = timed(later.try_acquire()).await;
-        third.unwrap();
+        let _third = third.unwrap();
         assert!(took <= promised(ms(500)), "{took:?}");
     });
 }
