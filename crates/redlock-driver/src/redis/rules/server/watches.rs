@@ -22,6 +22,8 @@ pub(crate) struct LeaseWatches<S> {
     /// When the node has last found that the server may have restarted.
     restarted_at: Option<Instant>,
     probed_at: Instant,
+    /// When a probe was sent that has missed its key, while leases of that time may lack a watch.
+    missed_at: Option<Instant>,
     round: Round,
     further: FurtherReads,
     /// When the server was last seen to evict keys, unless a sweep has followed.
@@ -58,6 +60,7 @@ impl<S> LeaseWatches<S> {
             watches: BTreeMap::new(),
             restarted_at: None,
             probed_at: Instant::EPOCH,
+            missed_at: None,
             round: Round::default(),
             further: FurtherReads::AfterSweep,
             evicted_at: None,
@@ -70,9 +73,13 @@ impl<S> LeaseWatches<S> {
         let since = details.map_or(Instant::EPOCH, |details| details.watches_since);
 
         if self.restarted_at.is_some_and(|at| at > since) {
-            out.deliver(watch.end_try(Ok(Reply::Ok)));
-        } else {
-            self.watches.insert(watch.id, watch);
+            return out.deliver(watch.end_try(Ok(Reply::Ok)));
+        }
+        self.watches.insert(watch.id, watch);
+
+        // A lease that was too young for the last sweep may have lost its key with the others.
+        if self.missed_at.is_some_and(|at| at >= since) {
+            self.begin_sweep();
         }
     }
 
@@ -121,6 +128,9 @@ impl<S> LeaseWatches<S> {
     /// Returns the next probe, which is due.
     pub(crate) fn take_probe(&mut self, now: Instant) -> Option<Request> {
         self.probed_at = now;
+        self.missed_at
+            .take_if(|at| now.saturating_since(*at) >= 2 * PROBE_INTERVAL);
+
         if self.further != FurtherReads::Sweep {
             self.further = FurtherReads::AfterProbe;
         }
@@ -170,6 +180,7 @@ impl<S> LeaseWatches<S> {
         }
         let is_of_sweep = matches!(self.further, FurtherReads::Sweep | FurtherReads::AfterSweep);
         if !is_of_sweep {
+            self.missed_at = Some(self.probed_at);
             self.begin_sweep();
         }
     }

@@ -43,6 +43,19 @@ fn missing_key_causes_one_sweep_that_ends_no_other_watch() {
 }
 
 #[test]
+fn lease_that_makes_its_watch_after_the_sweep_is_told_at_the_next_probe() {
+    let (mut node, watches) = holder("", 10);
+    let late_watch = node.watch(&["young"]);
+    node.server.missing = ["0", "young"].map(str::to_owned).into();
+    node.pass(510);
+    assert_eq!(told(&node, &watches), [0]);
+
+    let young = node.send(late_watch);
+    node.pass(510);
+    assert_eq!(node.result(young), Some(&Ok(Reply::Nil)));
+}
+
+#[test]
 fn key_of_another_holder_counts_as_missing() {
     let (mut node, watches) = holder("", 1);
     let other = Value::BulkString(token(2).to_hex().as_bytes().into());
