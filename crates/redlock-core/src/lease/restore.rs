@@ -147,7 +147,9 @@ impl LeaseMachine {
             return None;
         };
         let config = self.spec.config();
-        if config.renewal() != Renewal::Off {
+
+        // Before a hand-over, a ttl that covers only the validity would shorten the ticket's span.
+        if config.renewal() != Renewal::Off || held.prepares_hand_over {
             return Some(held.ttl);
         }
 
