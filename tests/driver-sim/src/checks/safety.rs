@@ -8,6 +8,7 @@ use super::call::Call;
 use crate::choices::{Millis, millis};
 use crate::coverage::Situation;
 use crate::scenario::COUNTER;
+use crate::world::address::PAUSE;
 use crate::world::history::{Executed, LeaseRecord, Role, Short};
 use crate::world::state::State;
 
@@ -112,9 +113,20 @@ impl State {
 
     /// Checks that a majority keeps a lease for as long as it says that it is valid.
     pub(crate) fn check_backing(&mut self, token: Token, valid_for: Millis) {
-        if valid_for > 0 {
-            self.require_majority("backing", token, self.now + valid_for);
+        if valid_for == 0 {
+            return;
         }
+
+        // While a client looks for another primary, its renewals count at the old one. The key at
+        // the new one must last until the pause is over, and the lease is renewed there.
+        let client = self.history.leases[&token].client;
+        let needed_for = if self.is_connected_to_former(client) && self.is_extended_at_former(token)
+        {
+            valid_for.min(PAUSE)
+        } else {
+            valid_for
+        };
+        self.require_majority("backing", token, self.now + needed_for);
     }
 
     /// Notes that the span of a released lease must be kept.

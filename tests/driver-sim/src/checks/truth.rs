@@ -60,7 +60,11 @@ impl State {
     /// Checks a lease that was valid when it was dropped, or when `run` released it. Call it an operation timeout
     /// later. The caller gets no result, so this needs a time without faults.
     pub(crate) fn check_released_in_background(&mut self, call: &Call, token: Token) {
-        if self.disturbed_nodes(call.client, call.begun) == 0 {
+        // A late replica gets the span of `hold_at_least` late too.
+        let has_span = call.config.hold_at_least().is_some();
+        let is_span_unconfirmed = has_span && self.now < self.unconfirmed_until;
+
+        if self.disturbed_nodes(call.client, call.begun) == 0 && !is_span_unconfirmed {
             self.check_released(token);
         }
     }

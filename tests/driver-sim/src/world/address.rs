@@ -4,6 +4,7 @@
 
 use redlock_core::{MemoryNode, Token};
 
+use super::history::Role;
 use super::link::{Link, SentCommand};
 use super::protocol::Script;
 use super::replica::ReplicaState;
@@ -58,6 +59,12 @@ impl State {
     pub(crate) fn is_released_at_former(&self, token: Token) -> bool {
         let mut commands = self.history.commands_of(token);
         commands.any(|it| it.role.releases() && self.is_former_behind_address(it.node))
+    }
+
+    /// Returns whether an old primary behind the address has executed an extension of this token.
+    pub(crate) fn is_extended_at_former(&self, token: Token) -> bool {
+        let mut commands = self.history.commands_of(token);
+        commands.any(|it| it.role == Role::Extend && self.is_former_behind_address(it.node))
     }
 
     /// Returns whether a client has used a connection to an old primary behind the address.

@@ -36,6 +36,8 @@ pub(crate) struct Link {
     pub(super) unconfirmed_extensions: Vec<SentCommand>,
     /// When the client has last read bytes from it.
     pub(crate) read_at: Millis,
+    /// When the server has last shown that its short guard may not be over.
+    pub(super) guarded_at: Option<Millis>,
     /// When the last `WAIT` was lost.
     pub(crate) wait_lost_at: Option<Millis>,
     /// From the write to the arrival of each reply that takes longer than the shortest timeout.

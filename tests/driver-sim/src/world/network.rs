@@ -1,6 +1,7 @@
 //! Carries commands to the servers and replies back, with the faults of single commands.
 
 use std::io;
+use std::ops::Range;
 use std::task::Waker;
 
 use redlock_tests::harness::read_request;
@@ -55,6 +56,7 @@ impl State {
             ..Link::default()
         });
         self.note_link(link, format_args!("connected"));
+        self.end_wait_for_guard(link);
         Ok(link)
     }
 
@@ -146,6 +148,14 @@ impl State {
             );
         }
         self.links[link].is_silent |= fault == Some(CommandFault::Silence);
+
+        // A write that lacks only its confirmation has the longer limit of a late replica.
+        let is_unanswered = self.links[link].is_silent || fault == Some(CommandFault::LateReply);
+        let is_confirmation = words[0] == "WAIT" || words == ["INFO", "replication"];
+        if is_unanswered && is_confirmation && self.scenario.has_default_settings() {
+            self.unconfirmed_until = self.unconfirmed_until.max(self.now + 1);
+        }
+
         if self.links[link].is_silent {
             self.note_link(link, format_args!("{} is lost", Readable(&words)));
             if words[0] == "WAIT" {
@@ -288,6 +298,7 @@ impl State {
             }
             if replied_at >= command.written_at + self.scenario.timeout {
                 let late_reply = command.written_at..replied_at;
+                self.prolong_silence_beside(link, &late_reply);
                 self.links[link].late_replies.push(late_reply);
             }
         }
@@ -334,6 +345,18 @@ impl State {
         let follows_silence = earlier.any(|it| it.is_silent && !it.is_cut);
         let backoff = if follows_silence { 2_000 } else { 0 };
         after_late_reply.unwrap_or(0).max(backoff)
+    }
+
+    /// Notes that a late reply makes its client wait longer on each silent link to the same server.
+    fn prolong_silence_beside(&mut self, link: usize, late_reply: &Range<Millis>) {
+        let Link { client, server, .. } = self.links[link];
+        let is_awaited = |it: &Link| {
+            it.client == client && it.server == server && it.is_silent && !it.closed_by_client
+        };
+
+        if self.links.iter().any(is_awaited) {
+            self.disturb_link(link, self.now + 2 * (late_reply.end - late_reply.start));
+        }
     }
 
     /// Returns how much later the client of a broken link may dial, because it still waits on a silent one.

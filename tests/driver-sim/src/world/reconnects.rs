@@ -88,8 +88,13 @@ impl State {
             .get(&(client, link.server))
             .filter(|(at, _)| *at <= since + RECOVERY);
         let ready_at = own.map_or(since, |(_, done_at)| since.max(*done_at));
+
+        // The dial that is to replace a connection to an old primary may go to the current one.
+        let is_former = self.is_former_behind_address(node);
+        let is_disturbed = |node| self.is_disturbed(client, node, since.saturating_sub(LIFETIME));
         let may_be_used = self.now <= ready_at + RECOVERY + self.scenario.timeout
-            || self.is_disturbed(client, node, since.saturating_sub(LIFETIME));
+            || is_disturbed(node)
+            || (is_former && is_disturbed(0));
         self.require(
             "age",
             may_be_used,

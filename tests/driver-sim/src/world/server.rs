@@ -27,6 +27,9 @@ struct Source {
     written_at: Millis,
 }
 
+/// The uptime, which counts whole seconds, ends a short guard after at most this time.
+const LONGEST_GUARD: Millis = 3_000;
+
 impl State {
     /// Executes a command and returns the bytes of its reply.
     pub(super) fn execute(&mut self, link: usize, command: &SentCommand) -> String {
@@ -90,6 +93,12 @@ impl State {
                 encode(&Reply::Ok)
             }
             ["ROLE"] => self.role(link),
+            ["CLUSTER", "NODES"] => {
+                // This is a part of the dial too, after whose end a call may begin again.
+                let waits_until = self.now + self.scenario.timeout;
+                self.delayed_until = self.delayed_until.max(waits_until);
+                bulk("a primary:1@2 myself,master -\nb replica:1@2 slave,fail a\n")
+            }
             ["CLIENT", "ID"] => {
                 // This is a part of the dial too, after whose end a call may begin again.
                 let waits_until = self.now + self.scenario.timeout;
@@ -101,7 +110,16 @@ impl State {
             ["DELEX", ..] => "-ERR unknown command 'DELEX'\r\n".to_owned(),
             ["DELIFEQ", ..] if has_scripts => "-ERR unknown command 'DELIFEQ'\r\n".to_owned(),
             ["DELIFEQ"] => "-ERR wrong number of arguments for 'delifeq' command\r\n".to_owned(),
-            [name @ ("EVAL" | "EVALSHA"), ..] if !has_scripts => no_permission(name),
+            [name @ ("EVAL" | "EVALSHA"), ..] if !has_scripts => {
+                // Without scripts there is no mark, so the guard ends by the uptime.
+                let is_young = server
+                    .started_at
+                    .is_some_and(|at| self.now < at + LONGEST_GUARD);
+                if is_young && Script::of(&command.words) == Some(Script::Mark) {
+                    self.on_guard(link);
+                }
+                no_permission(name)
+            }
             _ if self.now < server.loading_until => {
                 "-LOADING Redis is loading the dataset in memory\r\n".to_owned()
             }
@@ -194,6 +212,21 @@ impl State {
 
         self.disturb(client, self.node_of(server), asks_again_at);
         self.delayed_until = self.delayed_until.max(asks_again_at);
+        self.links[link].guarded_at = Some(self.now);
+    }
+
+    /// Notes a new link. If the server has fallen silent during its guard, the calls that have
+    /// waited for that guard begin again.
+    pub(super) fn end_wait_for_guard(&mut self, link: usize) {
+        let Link { client, server, .. } = self.links[link];
+        let is_in_guard = |it: &Link| {
+            let is_recent = |at| self.now < at + LONGEST_GUARD;
+            it.client == client && it.server == server && it.guarded_at.is_some_and(is_recent)
+        };
+
+        if self.links.iter().any(is_in_guard) {
+            self.delayed_until = self.delayed_until.max(self.now);
+        }
     }
 
     /// Reports the change of a key to the clients that have read it since its last change. In a cluster only the
