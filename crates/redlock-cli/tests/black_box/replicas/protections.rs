@@ -83,6 +83,9 @@ fn health_follows_the_only_replica(kind: Kind) {
 
                 wait_until_replica_has_failed(cluster);
                 check(&url).assert(1, &words);
+
+                let new_process = connected_manager(&url).await;
+                lock_until(&new_process, |it| matches!(it, Off(_))).await;
             }
         }
 

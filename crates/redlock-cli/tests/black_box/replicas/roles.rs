@@ -15,7 +15,7 @@ fn writable_replica_gets_no_lease_and_no_item_on_each_server() {
     if !may_own_servers() {
         return;
     }
-    let builder = Server::builder().direct().arg("replica-read-only", "no");
+    let builder = Server::builder().direct().arg("--replica-read-only", "no");
     let [primary, replica] = primary_and_replica(&builder);
     let address = Relay::start(replica.public_address());
 
@@ -78,7 +78,9 @@ fn replica_that_has_just_joined_confirms_on_each_server() {
     if !may_own_servers() {
         return;
     }
-    let builder = Server::builder().direct().arg("repl-diskless-sync", "yes");
+    let builder = Server::builder()
+        .direct()
+        .arg("--repl-diskless-sync", "yes");
     let [primary, first] = primary_and_replica(&builder);
     first.kill();
 

@@ -1,7 +1,6 @@
 //! Asks a server for its settings and state.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
@@ -9,7 +8,7 @@ use redis::{Cmd, FromRedisValue, Value, cmd, from_redis_value};
 use redlock_core::{Cause, CauseKind, Problem, Reply};
 
 use super::facts::ServerFacts;
-use crate::redis::codec::{self, Support};
+use crate::redis::codec::{self, Support, has_flag, own_replicas};
 use crate::redis::socket::Connection;
 use crate::runtime::Clock;
 
@@ -256,28 +255,6 @@ fn members(nodes: &str) -> BTreeSet<String> {
         .filter_map(|line| line.split(' ').next())
         .filter(|id| !id.is_empty())
         .map(str::to_owned)
-        .collect()
-}
-
-/// Returns whether the member in a line of `CLUSTER NODES` has this flag.
-fn has_flag(line: &str, flag: &str) -> bool {
-    let flags = line.split(' ').nth(2).unwrap_or_default();
-    flags.split(',').any(|it| it == flag)
-}
-
-/// Returns the addresses of the replicas that could replace the server that has replied to
-/// `CLUSTER NODES`. A line begins with `ID ADDRESS@BUS_PORT FLAGS ID_OF_PRIMARY`.
-fn own_replicas(nodes: &str) -> Vec<Arc<str>> {
-    let own_line = nodes.lines().find(|line| has_flag(line, "myself"));
-    let Some(own_id) = own_line.and_then(|line| line.split(' ').next()) else {
-        return Vec::new();
-    };
-
-    nodes
-        .lines()
-        .filter(|line| line.split(' ').nth(3) == Some(own_id) && !has_flag(line, "nofailover"))
-        .filter_map(|line| line.split([' ', '@']).nth(1))
-        .map(Arc::from)
         .collect()
 }
 

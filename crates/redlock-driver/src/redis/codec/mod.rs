@@ -1,5 +1,6 @@
 //! Turns a request into bytes and a server's reply into its meaning. Does no I/O.
 
+mod cluster_nodes;
 mod encode;
 mod error;
 mod greeting;
@@ -13,6 +14,7 @@ pub(super) mod reply;
 mod server_state;
 mod syntax;
 
+pub(crate) use self::cluster_nodes::{has_flag, own_replicas};
 pub(super) use self::encode::begin_script;
 pub use self::error::query_cause;
 #[cfg(feature = "aio")]

@@ -81,9 +81,7 @@ pub(super) async fn dial<R: Connect>(
         }
 
         if let Some(greeting) = &mut greeting {
-            greeting
-                .server
-                .add_cluster_replicas(endpoint.count_replicas());
+            add_cluster_replicas(shared, &connection, greeting).await;
         }
 
         // Replicas confirm by `WAIT`, which covers only the writes of its own connection.
@@ -102,6 +100,27 @@ pub(super) async fn dial<R: Connect>(
     };
     // After `limit` the dial is only late, and goes on for later requests.
     within(runtime, limit.max(DIAL_TIMEOUT), &progress, connect).await
+}
+
+/// Adds the replicas that a cluster expects for this primary.
+async fn add_cluster_replicas<R: Connect>(
+    shared: &Shared<R>,
+    connection: &R::Connection,
+    greeting: &mut Greeting,
+) {
+    let Greeting { server, took, .. } = greeting;
+    server.add_cluster_replicas(shared.endpoint.count_replicas());
+
+    // The map leaves out a replica that has failed, so a backlog could be that of a backup.
+    let is_shard = matches!(shared.endpoint, Endpoint::Cluster(..));
+    if is_shard && server.has_unexplained_backlog() {
+        shared.input(|machine, now| machine.on_further_query(now, *took));
+
+        let query = cmd("CLUSTER").arg("NODES").to_owned();
+        if let Ok(nodes) = connection.call(query).await {
+            server.add_cluster_nodes(&codec::reply(nodes));
+        }
+    }
 }
 
 /// Returns a connection to the current primary, if the address leads to several and the one that was

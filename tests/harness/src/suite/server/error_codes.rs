@@ -154,10 +154,11 @@ pub async fn real_servers_reply_with_the_expected_codes<R: Adapter>() {
     );
     ask(&["CONFIG", "SET", "replica-read-only", "no"]);
     ask(&["CONFIG", "SET", "replica-serve-stale-data", "no"]);
-    assert_eq!(
-        fault(&manager, false).await.cause().code(),
-        Some("MASTERDOWN")
-    );
+
+    // Once a new connection has shown that the server is a replica, it gets no acquire.
+    let stale = fault(&manager, false).await;
+    let code = stale.cause().code();
+    assert!(matches!(code, Some("MASTERDOWN" | "READONLY")), "{stale}");
     ask(&["REPLICAOF", "NO", "ONE"]);
 
     // Busy with a script that runs until it is killed.

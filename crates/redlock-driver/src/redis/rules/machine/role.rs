@@ -24,7 +24,8 @@ impl<S> NodeMachine<S> {
     #[cold]
     pub(super) fn ask_for_role(&mut self, now: Instant) -> Option<Batch> {
         let server = self.server.state();
-        let has_role_in_info = server.info == Support::Works && !server.hides_replicas();
+        let has_info = matches!(server.info, Support::Works | Support::Failed(_));
+        let has_role_in_info = has_info && !server.hides_replicas();
 
         // A replica refuses `WAIT`.
         let topics = if has_role_in_info {
@@ -39,11 +40,19 @@ impl<S> NodeMachine<S> {
 
     /// Fails the waiting writes if the server has just said that it is a replica.
     pub(super) fn refuse_on_replica(&mut self, now: Instant) {
-        if self.has_writes_for_replica() {
-            let error = read_only();
-            self.fail_waiting(now, &error.to_cause(), may_write);
-            self.on_server_reply(now, &Reply::Error(error));
+        if !self.has_writes_for_replica() {
+            return;
         }
+
+        // A server that is busy has not told its role, and may have been promoted.
+        let error = read_only();
+        let cause = match &self.server.state().info {
+            Support::Failed(cause) => cause.clone(),
+            _ => error.to_cause(),
+        };
+
+        self.fail_waiting(now, &cause, may_write);
+        self.on_server_reply(now, &Reply::Error(error));
     }
 
     /// Turns the reply of a replica to a write into a fault. The lease then deletes its key.

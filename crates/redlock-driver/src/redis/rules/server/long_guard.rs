@@ -26,7 +26,7 @@ fn explain(server: &ServerState, missing_field: &str) -> String {
     match server.info.refusal().and_then(|cause| cause.code()) {
         Some("NOPERM") => "INFO is refused (NOPERM): give the user the permission +info".to_owned(),
         Some(code) => format!("INFO is refused ({code})"),
-        None if server.info == Support::Failed => "INFO has failed".to_owned(),
+        None if matches!(server.info, Support::Failed(_)) => "INFO has failed".to_owned(),
         // Dragonfly and Kvrocks do not send these fields.
         None => format!(
             "the server's INFO has no {missing_field}, without which restart_guard cannot be kept: leave restart_guard out, or \

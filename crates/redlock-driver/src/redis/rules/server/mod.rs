@@ -89,7 +89,7 @@ impl KnownServer {
     pub(super) const fn info_from(&self) -> Option<Instant> {
         match self.state.info {
             Support::NotAsked | Support::Closes => None,
-            Support::Works | Support::Failed | Support::Refused(_) => Some(self.info_from),
+            Support::Works | Support::Failed(_) | Support::Refused(_) => Some(self.info_from),
         }
     }
 

@@ -115,7 +115,8 @@ impl ProtectionReview {
 
         // While the first replica of a lone server waits for its copy, no protection has ended.
         let is_replica_returning = list.count_syncing() > 0 && self.replication != Replicated::No;
-        let has_replica = self.has_online_replica || is_replica_returning || list.in_cluster > 0;
+        let is_replica_expected = list.in_cluster > 0 || list.has_failed_replica;
+        let has_replica = self.has_online_replica || is_replica_returning || is_replica_expected;
 
         // A backup leaves a backlog too, so that alone is no sign of a replica.
         let has_seen_replica = self.replication == Replicated::Yes;
@@ -229,7 +230,7 @@ impl ProtectionReview {
             _ if never_evicts => Protection::NotNeeded,
             _ if !self.settings.refuses_eviction => Protection::Off(OffReason::Setting),
             _ if server.evictable_memory().is_some() => self.short_guard(),
-            Support::NotAsked | Support::Failed => Protection::Unknown,
+            Support::NotAsked | Support::Failed(_) => Protection::Unknown,
             Support::Works | Support::Refused(_) | Support::Closes => {
                 Protection::Off(OffReason::NoInfo)
             }

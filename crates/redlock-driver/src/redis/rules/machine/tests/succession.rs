@@ -197,10 +197,12 @@ fn old_primary_is_refused_for_25_s_also_without_another_connection() {
     }
     assert_eq!(node.server.take_count("SET"), 0);
 
-    // A node that is down dials after a request.
-    node.call(set(2, 0)).unwrap_err();
-    node.pass(1_000);
-    assert_eq!(node.call(set(3, 0)), Ok(Reply::Ok));
+    // A node that is down pauses between its dials.
+    let is_used_again = (0..5).any(|_| {
+        node.pass(1_000);
+        node.call(set(3, 0)) == Ok(Reply::Ok)
+    });
+    assert!(is_used_again);
 }
 
 #[test]
