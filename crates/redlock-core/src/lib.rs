@@ -85,6 +85,7 @@ mod memory;
 mod quarantine;
 mod quorum;
 mod restart_guard;
+mod run_identity;
 mod settlement;
 mod spec;
 mod text;
@@ -121,7 +122,9 @@ pub use memory::{MemoryScript, ModelCall};
 pub use quarantine::Quarantine;
 pub use quorum::quorum;
 #[doc(hidden)]
-pub use restart_guard::{OtherHolders, RestartGuard, RunChange, RunInfo, RunReport};
+pub use restart_guard::{OtherHolders, RestartGuard};
+#[doc(hidden)]
+pub use run_identity::{RunChange, RunIdentity, RunInfo, RunReport};
 pub use settlement::{Settlement, SettlementStep};
 pub use spec::LeaseSpec;
 pub use text::printable;

@@ -1,13 +1,13 @@
 //! Decides when a server that has just started grants leases, and until when holders may restore
 //! their keys there. For our own crates, and not part of the API.
 //!
-//! A *run* is the life of one server process. The *mark* is a script that a client leaves in the
-//! server's script cache before its first acquire on a run. It needs no key, and ends with the run.
+//! The *mark* is a script that a client leaves in the server's script cache before its first acquire
+//! on a run. It needs no key, and ends with the run.
 
-use alloc::boxed::Box;
 use core::time::Duration;
 
 use crate::command::Reply;
+use crate::run_identity::{GUARD_DURATION, RunChange, RunInfo, RunReport};
 use crate::time::Instant;
 
 /// What one client knows of the start of one server.
@@ -37,9 +37,6 @@ pub struct RestartGuard {
 /// The run that has replied last.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct KnownRun {
-    /// `None` if the server does not tell it.
-    id: Option<Box<str>>,
-    promotion: Option<Box<str>>,
     /// When the last command was sent that it has replied to.
     served_at: Instant,
     /// The server did not serve within [`MAX_UNSEEN`] after that.
@@ -73,33 +70,6 @@ impl<'a> OtherHolders<'a> {
     }
 }
 
-/// What a server says about its run on a new connection.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[expect(clippy::exhaustive_structs, reason = "only for our own crates")]
-pub struct RunReport {
-    /// When the query was sent.
-    pub asked_at: Instant,
-    /// `None` if the server or the user has no `INFO`.
-    pub info: Option<RunInfo>,
-    /// Whether the run has the mark.
-    pub is_marked: bool,
-}
-
-/// The id and the age of a run.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[expect(clippy::exhaustive_structs, reason = "only for our own crates")]
-pub struct RunInfo {
-    /// The `run_id` of the server.
-    pub id: Box<str>,
-    /// It has been running for at least this long.
-    pub min_age: Duration,
-    /// It has been running for at most this long.
-    pub max_age: Duration,
-    /// The replication id that it has got at its promotion, if the guard covers that. The mark
-    /// must then name this id.
-    pub promotion: Option<Box<str>>,
-}
-
 impl RunInfo {
     /// Returns whether the server has been a primary for so long that it needs no guard. The time of
     /// a promotion is not known.
@@ -109,57 +79,38 @@ impl RunInfo {
     }
 }
 
-/// How the run of a new connection differs from that of the previous one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "only for our own crates")]
-pub enum RunChange {
-    /// It is the same run, or the first that this client meets.
-    None,
-    /// The server has restarted.
-    Restart,
-    /// It is another server, such as a promoted replica, or a restart cannot be ruled out.
-    Other,
-}
-
 impl RestartGuard {
     /// For how long a server grants nothing after a client has first reached it.
-    pub const DURATION: Duration = Duration::from_secs(2);
+    pub const DURATION: Duration = GUARD_DURATION;
 
-    /// Takes the report of a new connection. `follows_outage` is false if the previous connection
-    /// still works.
-    pub fn observe(&mut self, now: Instant, report: &RunReport, follows_outage: bool) -> RunChange {
+    /// Takes the report of a server that serves commands, and how it differs from the last such one.
+    pub fn observe(&mut self, now: Instant, report: &RunReport, change: RunChange) {
         let info = report.info.as_ref();
         let previous = self.run.replace(KnownRun {
-            id: info.map(|info| info.id.clone()),
-            promotion: info.and_then(|info| info.promotion.clone()),
             served_at: report.asked_at,
             has_seen_end: false,
         });
         let not_serving_at = self.not_serving_at.take();
 
-        let change = match &previous {
-            Some(previous) => previous.compare(now, report, follows_outage),
-            None => RunChange::None,
-        };
-        let is_same_run = previous.is_some() && change == RunChange::None;
+        let is_same_run = previous.is_some() && change == RunChange::Same;
         if is_same_run {
             if report.is_marked {
                 self.on_marked();
             }
-            return change;
+            return;
         }
 
         self.mark_at = None;
         self.proof_until = None;
         self.has_seen_end = false;
         if report.is_marked {
-            return change;
+            return;
         }
 
         // An old server needs no guard. It still gets the mark, for clients that cannot see its age.
         if info.is_some_and(RunInfo::is_old) {
             self.mark_at = Some(now);
-            return change;
+            return;
         }
         self.mark_at = Some(now.saturating_add(Self::DURATION));
 
@@ -175,7 +126,6 @@ impl RestartGuard {
             let latest_start = now.saturating_sub(min_age);
             self.has_seen_end = previous.has_seen_end || previous.ends_soon(latest_start);
         }
-        change
     }
 
     /// Notes that the current run has replied to a command that was sent at this time. A later run
@@ -245,30 +195,6 @@ impl KnownRun {
     fn ends_soon(&self, ended_by: Instant) -> bool {
         ended_by.saturating_since(self.served_at) <= MAX_UNSEEN
     }
-
-    /// Returns how the run of a report differs from this one.
-    fn compare(&self, now: Instant, report: &RunReport, follows_outage: bool) -> RunChange {
-        // The client may have known the same run as a replica.
-        let promotion = report.info.as_ref().and_then(|it| it.promotion.as_ref());
-        if promotion.is_some() && promotion != self.promotion.as_ref() {
-            return RunChange::Other;
-        }
-
-        let silence = now.saturating_since(self.served_at);
-        match (&self.id, &report.info) {
-            (Some(id), Some(info)) if *id == info.id => RunChange::None,
-            // It was running already when this one last replied.
-            (_, Some(info)) if info.min_age > silence => RunChange::Other,
-            (Some(_), Some(_)) => RunChange::Restart,
-
-            // Without both ids, a restart shows as an outage after which the mark is gone.
-            _ if !follows_outage => RunChange::None,
-            _ if !report.is_marked => RunChange::Restart,
-            // The outage was long enough for a restart and a whole guard.
-            _ if silence >= RestartGuard::DURATION => RunChange::Other,
-            _ => RunChange::None,
-        }
-    }
 }
 
 /// A server that loads its data, or is behind a readiness probe, can first be reached long after
@@ -284,7 +210,28 @@ const MAX_UNSEEN: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
+    use core::ops::{Deref, DerefMut};
+
     use super::*;
+    use crate::run_identity::RunIdentity;
+
+    /// A guard, and the identity that tells it of each change.
+    #[derive(Default)]
+    struct Client(RestartGuard, RunIdentity);
+
+    impl Deref for Client {
+        type Target = RestartGuard;
+
+        fn deref(&self) -> &RestartGuard {
+            &self.0
+        }
+    }
+
+    impl DerefMut for Client {
+        fn deref_mut(&mut self) -> &mut RestartGuard {
+            &mut self.0
+        }
+    }
 
     const fn at(millis: u64) -> Instant {
         Instant::from_epoch(Duration::from_millis(1_000_000 + millis))
@@ -292,7 +239,7 @@ mod tests {
 
     /// Reports a run at this time. `run` is its id and its age in seconds.
     fn observe(
-        guard: &mut RestartGuard,
+        guard: &mut Client,
         millis: u64,
         run: Option<(&str, u64)>,
         is_marked: bool,
@@ -308,11 +255,13 @@ mod tests {
             info,
             is_marked,
         };
-        guard.observe(at(millis), &report, true)
+        let change = guard.1.observe(at(millis), &report, true);
+        guard.observe(at(millis), &report, change);
+        change
     }
 
-    fn open(run: Option<(&str, u64)>) -> RestartGuard {
-        let mut guard = RestartGuard::default();
+    fn open(run: Option<(&str, u64)>) -> Client {
+        let mut guard = Client::default();
         observe(&mut guard, 0, run, true);
         assert_eq!(guard.mark_at(), None);
         guard
@@ -326,8 +275,8 @@ mod tests {
             (None, 2_000),
             (Some(("a", 300)), 0),
         ] {
-            let mut guard = RestartGuard::default();
-            assert_eq!(observe(&mut guard, 0, run, false), RunChange::None);
+            let mut guard = Client::default();
+            assert_eq!(observe(&mut guard, 0, run, false), RunChange::Same);
             assert_eq!(guard.mark_at(), Some(at(mark_at)));
             assert!(!guard.may_restore(at(0)), "no restart is known");
         }
@@ -338,7 +287,7 @@ mod tests {
         let mut guard = open(Some(("a", 5)));
         let change = observe(&mut guard, 9_000, Some(("a", 14)), false);
 
-        assert_eq!(change, RunChange::None);
+        assert_eq!(change, RunChange::Same);
         assert_eq!(guard.mark_at(), None);
         assert!(!guard.may_restore(at(9_000)));
     }
@@ -402,7 +351,7 @@ mod tests {
     #[test]
     fn promoted_replica_restores_nothing() {
         let mut guard = open(Some(("a", 5)));
-        guard.on_served(at(8_000));
+        guard.1.on_served(at(8_000));
         guard.on_not_serving(at(8_900));
         let change = observe(&mut guard, 9_000, Some(("b", 14)), false);
 
@@ -414,7 +363,7 @@ mod tests {
     fn without_info_the_mark_shows_a_restart() {
         for (millis, is_marked, change) in [
             (1_000, false, RunChange::Restart),
-            (1_000, true, RunChange::None),
+            (1_000, true, RunChange::Same),
             (2_000, true, RunChange::Other),
         ] {
             let mut guard = open(None);

@@ -2,7 +2,7 @@
 
 use redlock_core::{
     Cause, CauseKind, Command, CommandExtras, CommandId, Fault, MemoryScript, OtherHolders,
-    Override, Problem, Reply, RestartGuard, RunChange,
+    Override, Problem, Reply, RestartGuard, RunChange, RunIdentity,
 };
 
 use super::server::Server;
@@ -10,6 +10,7 @@ use super::setup::{Sabotage, Setup, TTL, instant};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Connection {
+    identity: RunIdentity,
     guard: RestartGuard,
     /// The run that the holder has last connected to.
     pub(super) run: u8,
@@ -50,10 +51,15 @@ pub(super) struct Answer {
 
 impl Connection {
     pub(super) fn new(server: &Server) -> Self {
+        let mut identity = RunIdentity::default();
         let mut guard = RestartGuard::default();
+        let report = server.report(0);
         let follows_outage = false;
-        guard.observe(instant(0), &server.report(0), follows_outage);
+        let change = identity.observe(instant(0), &report, follows_outage);
+        guard.observe(instant(0), &report, change);
+
         Self {
+            identity,
             guard,
             run: server.run,
             is_cut_off: false,
@@ -69,11 +75,14 @@ impl Connection {
         self.is_cut_off = false;
         let follows_outage = true;
         let report = server.report(now);
-        self.guard.observe(instant(now), &report, follows_outage) != RunChange::None
+        let change = self.identity.observe(instant(now), &report, follows_outage);
+        self.guard.observe(instant(now), &report, change);
+        change != RunChange::Same
     }
 
     /// Probes the server, and reads or leaves the mark.
     pub(super) fn probe(&mut self, now: u8, server: &mut Server) {
+        self.identity.on_served(instant(now));
         self.guard.on_served(instant(now));
 
         let may_mark = self.guard.mark_at().is_some_and(|at| at <= instant(now));

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use redlock_core::{
-    Fault, Instant, Intent, Override, Problem, Reply, RestartGuard, RunChange, RunInfo, RunReport,
+    Fault, Instant, Intent, Override, Problem, Reply, RestartGuard, RunChange, RunIdentity,
+    RunInfo, RunReport,
 };
 
 use crate::mode::Mode;
@@ -12,6 +13,7 @@ use crate::system::server::Server;
 /// The knowledge of a client about one server.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Connection {
+    identity: RunIdentity,
     guard: RestartGuard,
     /// The run of the server that the client has last connected to.
     run: Option<u64>,
@@ -38,8 +40,9 @@ impl Connection {
     pub(crate) fn probe(&mut self, now: u64, local: Instant, server: &mut Server) -> RunChange {
         let is_connected = self.connected_since(server).is_some();
         let change = if is_connected {
+            self.identity.on_served(local);
             self.guard.on_served(local);
-            RunChange::None
+            RunChange::Same
         } else {
             self.connect(now, local, server)
         };
@@ -92,6 +95,8 @@ impl Connection {
             }),
             is_marked: server.is_marked(),
         };
-        self.guard.observe(local, &report, follows_outage)
+        let change = self.identity.observe(local, &report, follows_outage);
+        self.guard.observe(local, &report, change);
+        change
     }
 }

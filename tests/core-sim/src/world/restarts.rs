@@ -68,7 +68,7 @@ impl World {
             } else if target.state != ServerState::Up {
                 must_redial = true;
                 connection.on_refused(local);
-            } else if connection.probe(now, local, target) != RunChange::None {
+            } else if connection.probe(now, local, target) != RunChange::Same {
                 self.report_restart(client, server)?;
             } else if target.uptime(now) >= RestartGuard::DURATION {
                 self.report_missing_keys(client, server)?;

@@ -267,7 +267,7 @@ impl ServerFacts {
                 _ => Role::Primary,
             },
             replicas: info.number("connected_slaves").saturating_sub(backups),
-            has_backlog: state.lineage.is_some_and(|it| it.has_backlog()),
+            has_backlog: state.replication_ids.is_some_and(|it| it.has_backlog()),
             hides_replicas: replication.is_some_and(|it| it.source == ListSource::Hidden),
             replicas_behind: replication.map(replicas_behind).unwrap_or_default(),
             active_replication: field("role") == Some("active-replica"),

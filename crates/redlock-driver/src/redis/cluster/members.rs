@@ -112,7 +112,7 @@ impl Members {
         // primary, that may be why it was rejected, and another try with a new map can succeed.
         let lacks_names = cause.kind() == CauseKind::Rejected && !was_in_map;
         // The new map is for the requests that wait for this connection: if the primary has been
-        // replaced, they go to its successor. None waits for a connection that watches keys.
+        // replaced, they go to the new primary. None waits for a connection that watches keys.
         let may_be_replaced = cause.kind() == CauseKind::Unreachable;
         let is_for_requests = purpose.is_requests();
 

@@ -1,4 +1,4 @@
-//! The task that finds the successor of a primary. A primary that is frozen or gone sends no
+//! The task that finds the new primary of a shard. A primary that is frozen or gone sends no
 //! `MOVED`.
 //!
 //! It runs while there are requests, or releases that a failover could undo. It asks the cluster

@@ -5,11 +5,11 @@ mod encode;
 mod error;
 mod greeting;
 mod info;
-mod lineage;
 mod mark;
 mod negotiation;
 mod packed;
 mod rejection;
+mod replication_ids;
 pub(super) mod reply;
 mod server_state;
 mod syntax;
@@ -23,11 +23,11 @@ pub(super) use self::error::{breaks_connection, connect_cause, io_error};
 pub(crate) use self::error::{error_reply, is_refusal};
 pub(crate) use self::greeting::{Greeting, RunReply};
 pub(crate) use self::info::{InfoFields, RUN_ID, UPTIME, address_name, sentinel_cause};
-pub(crate) use self::lineage::Lineage;
 pub(crate) use self::mark::Mark;
 pub(super) use self::negotiation::{NOT_EXECUTED, Next, SyntaxNegotiation};
 pub use self::packed::PackedPipeline;
 pub(super) use self::rejection::is_transient;
+pub(crate) use self::replication_ids::ReplicationIds;
 pub(crate) use self::reply::from_value as reply;
 pub(crate) use self::server_state::{
     ListSource, Memory, OnlineReplica, Replication, ServerState, Support,

@@ -87,7 +87,7 @@ impl Capabilities {
         }
     }
 
-    /// Does the same for the successor of a connection that has not broken. Its server probably
+    /// Does the same for the replacement of a connection that has not broken. Its server probably
     /// still has the scripts of a queue, whose texts would take a whole timeout on a narrow link.
     pub(crate) fn for_replacement(&self) -> Self {
         let scripts = self

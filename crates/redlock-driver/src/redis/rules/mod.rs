@@ -14,7 +14,7 @@
 //! | [`requests`] | which requests are accepted, wait, or are sent again |
 //! | [`pipeline`] | what is written on one connection, and which reply belongs to which request |
 //! | [`health`] | whether users see the node as down |
-//! | [`server`] | what follows from the run and the memory of the server |
+//! | [`protections`] | what the server is asked and not sent, and which replies do not count |
 //! | [`kind`] | which of the next two parts a node has |
 //! | [`sentinel`] | when sentinels and replicas are asked, and which replies wait for them |
 //! | [`shard`] | what a primary of a cluster does after a redirect or a failover |
@@ -29,9 +29,9 @@ mod machine;
 mod outbox;
 mod phase;
 pub(super) mod pipeline;
+mod protections;
 mod requests;
 mod sentinel;
-mod server;
 mod shard;
 
 #[cfg(test)]
@@ -39,10 +39,10 @@ pub(super) use self::connections::set::MAX_RETIRED;
 pub(super) use self::kind::NodeKind;
 pub(super) use self::machine::NodeMachine;
 pub(super) use self::outbox::{GuardQuery, LeaveReason, Notice, Output};
+pub(super) use self::protections::dial_query::{DialQuery, NextQuery};
+pub(super) use self::protections::replica_count::ReplicaCount;
 pub(super) use self::requests::acceptance::UNMANAGED_TIMEOUT;
 pub(super) use self::requests::redirects::{MAX_REDIRECTS, TICK_INTERVAL};
-pub(super) use self::server::dial_query::{DialQuery, NextQuery};
-pub(super) use self::server::replica_count::ReplicaCount;
 pub(super) use self::shard::{PrimaryStatus, RerouteScope, Rerouted, ShardHealth};
 
 #[cfg(test)]

@@ -117,7 +117,7 @@ pub(crate) enum Notice {
     RuledOut(Vec<Arc<str>>),
     ReplicaBack,
     /// The address leads to a replica that has been promoted.
-    Successor,
+    NewPrimary,
 }
 
 /// Why a connection is left.

@@ -240,7 +240,7 @@ impl<S> ShardState<S> {
     ) -> TickOutcome {
         let is_replaced = status == PrimaryStatus::Replaced;
 
-        // `CLUSTER FAILOVER` pauses a primary until it hears of its successor, which other members
+        // `CLUSTER FAILOVER` pauses a primary until it hears of the new primary, which other members
         // may do first. Its redirects are then about to come, so the pause does not count.
         if is_replaced && !self.was_replaced {
             self.silence = None;
@@ -263,7 +263,7 @@ impl<S> ShardState<S> {
             reads: 0,
         });
         let is_too_long = now.saturating_since(silence.since) >= MAX_SILENCE;
-        // A silent primary that is still in the map may have a successor that the map lacks.
+        // A silent primary that is still in the map may have been replaced.
         if !is_replaced {
             outcome.doubts_map |= is_too_long;
             return outcome;

@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use redlock_core::Instant;
 
-use crate::redis::codec::Lineage;
+use crate::redis::codec::ReplicationIds;
 use crate::redis::connect::{Purpose, Server, query_at_once, query_info};
 use crate::redis::socket::Connect;
 
 /// Opens further connections to a host. Returns the one whose primary replaces `first` and those of
 /// the others, if there is one by `deadline`.
-pub(super) async fn find_successor<R: Connect>(
+pub(super) async fn find_new_primary<R: Connect>(
     runtime: &R,
     host: &Server,
-    first: &Lineage,
+    first: &ReplicationIds,
     deadline: Instant,
 ) -> Option<R::Connection> {
     let query = |attempt| async move {
@@ -21,15 +21,15 @@ pub(super) async fn find_successor<R: Connect>(
         let connection = connected.ok()?;
 
         let server = query_info(&connection).await.ok()?;
-        Some((connection, server.lineage?))
+        Some((connection, server.replication_ids?))
     };
     let primaries = query_at_once(runtime, host, FURTHER_CONNECTIONS, deadline, query).await;
 
-    let mut current: Option<(R::Connection, Lineage)> = None;
-    for (connection, lineage) in primaries {
+    let mut current: Option<(R::Connection, ReplicationIds)> = None;
+    for (connection, ids) in primaries {
         let best = current.as_ref().map_or(first, |(_, best)| best);
-        if lineage.replaces(best) {
-            current = Some((connection, lineage));
+        if ids.replaces(best) {
+            current = Some((connection, ids));
         }
     }
     current.map(|(connection, _)| connection)

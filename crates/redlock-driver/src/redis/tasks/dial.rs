@@ -75,9 +75,9 @@ pub(super) async fn dial<R: Connect>(
         // After a failure of DNS, the connection is a fallback and grants nothing.
         if let Some(first) = &greeting
             && attempt.resolved().failure.is_none()
-            && let Some(successor) = find_successor(shared, first, opened_at).await
+            && let Some(primary) = find_new_primary(shared, first, opened_at).await
         {
-            (connection, greeting) = server_queries::query_opened(shared, successor, open).await?;
+            (connection, greeting) = server_queries::query_opened(shared, primary, open).await?;
         }
 
         if let Some(greeting) = &mut greeting {
@@ -125,7 +125,7 @@ async fn add_cluster_replicas<R: Connect>(
 
 /// Returns a connection to the current primary, if the address leads to several and the one that was
 /// opened at this time is not that.
-async fn find_successor<R: Connect>(
+async fn find_new_primary<R: Connect>(
     shared: &Shared<R>,
     first: &Greeting,
     opened_at: Instant,
@@ -133,7 +133,7 @@ async fn find_successor<R: Connect>(
     let Endpoint::Server(host) = &shared.endpoint else {
         return None;
     };
-    let lineage = first.server.lineage.as_ref()?;
+    let ids = first.server.replication_ids.as_ref()?;
     if !shared.lock().machine.must_compare(first) {
         return None;
     }
@@ -143,7 +143,7 @@ async fn find_successor<R: Connect>(
     shared.input(|machine, now| machine.on_further_query(now, limit));
 
     let deadline = now.saturating_add(limit);
-    current_primary::find_successor(&shared.runtime, host, lineage, deadline).await
+    current_primary::find_new_primary(&shared.runtime, host, ids, deadline).await
 }
 
 /// Returns the primary that the sentinels name. While they are undecided, it fails after `limit`.

@@ -226,7 +226,7 @@ impl<C> ManagedState<C> {
             let previous_turn = task.on_timer_fired(now);
             self.machine.dial_if_due(now, previous_turn);
             // A probe fails no request either, and a restart leaves no time to catch up first.
-            self.machine.send_due_probe(now);
+            self.machine.send_due_key_check(now);
         }
     }
 

@@ -81,10 +81,6 @@ impl<S> ConnectionSet<S> {
         self.opened
     }
 
-    pub(crate) const fn follows_replicas(&self) -> bool {
-        self.options.follows_replicas
-    }
-
     /// Sets from when the connections may send `INFO` and `WAIT`, and whether their server can evict.
     pub(crate) fn set_queries(
         &mut self,

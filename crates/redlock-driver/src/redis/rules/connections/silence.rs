@@ -203,7 +203,7 @@ impl SilenceTimer {
     ///
     /// A probe puts that off only for renewals. A caller's release or extension would fail if the
     /// connection has been dropped since the last probe, so these still get a test.
-    pub(crate) const fn on_restart_probe(&mut self, idle_from: Instant) {
+    pub(crate) const fn on_key_check(&mut self, idle_from: Instant) {
         self.idle_despite_probes_at = Some(idle_from);
     }
 
@@ -222,7 +222,7 @@ impl SilenceTimer {
         }
     }
 
-    /// Gives the successor of a silent connection more time, because the server may be the cause.
+    /// Gives the replacement of a silent connection more time, because the server may be the cause.
     pub(crate) fn on_replaced(&mut self, now: Instant, jitter: &mut Jitter) {
         self.replacements = self.replacements.saturating_add(1);
 

@@ -159,7 +159,7 @@ impl<S> NodeMachine<S> {
         match self.phase {
             Phase::Idle => false,
             Phase::Up if self.connections.replied_at().is_some() => false,
-            // The successor of an old connection has no reply until its first request, seconds
+            // The replacement of an old connection has no reply until its first request, seconds
             // later. That is suspect only after a failure, or while a retired one lacks replies.
             Phase::Up => self.backoff.has_failed() || !self.connections.retired().is_empty(),
             _ => true,

@@ -47,7 +47,7 @@ fn is_slot_moving(error: &ServerError) -> bool {
     match error.code() {
         // Only some keys of the request have moved.
         "TRYAGAIN" => true,
-        // After `CLUSTER FAILOVER`, the old primary can for a time know no successor, while other
+        // After `CLUSTER FAILOVER`, the old primary can for a time know no new primary, while other
         // members do.
         "CLUSTERDOWN" => error.message().starts_with("Hash slot not served"),
         _ => false,

@@ -171,7 +171,7 @@ async fn time_in_which_the_process_does_not_run_fails_no_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn successor_of_a_stalled_connection_does_not_send_the_text_again() {
+async fn replacement_of_a_stalled_connection_does_not_send_the_text_again() {
     let server = FakeServer::new([]);
     let runner = runner(&server, FakeServer::client());
     run(&runner, &extend(1, 500), false).await;

@@ -3,10 +3,10 @@
 //! Replies take no time.
 
 mod eviction;
-mod probes;
+mod failover;
+mod key_checks;
 mod replicas;
 mod restart;
-mod succession;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -22,7 +22,7 @@ use crate::redis::connect::Resolved;
 use crate::redis::rules::kind::NodeKind;
 use crate::redis::rules::outbox::{GuardQuery, Notice, Output};
 use crate::redis::rules::pipeline::CallResult;
-use crate::redis::rules::server::dial_query::{DialQuery, NextQuery};
+use crate::redis::rules::protections::dial_query::{DialQuery, NextQuery};
 use crate::redis::rules::testing::at;
 use crate::redis::testing::{STOCK_INFO, token, words};
 use crate::request::{NodeSettings, Request, SendOptions};

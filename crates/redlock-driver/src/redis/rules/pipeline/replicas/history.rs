@@ -1,9 +1,9 @@
 //! Follows each replica of a server, and decides for which of them writes wait.
 //!
-//! A *successor* is a replica that a failover would promote first. Writes wait for the successors
+//! A *candidate* is a replica that a failover would promote first. Writes wait for the candidates
 //! until these are *ruled out*. A replica counts again once it has caught up.
 //!
-//! | a late successor that | is ruled out |
+//! | a late candidate that | is ruled out |
 //! | --- | --- |
 //! | loads its copy | after [`LOADING_PATIENCE`] |
 //! | answers the primary | after [`PATIENCE`] |
@@ -79,7 +79,7 @@ pub(crate) enum Supervisor<'a> {
     Unknown,
     /// Any replica may be promoted, so all must confirm. It has the last result of a [`ContactQuery`].
     Cluster(Option<ClusterContact>),
-    /// A replica that the sentinels rule out is no successor.
+    /// A replica that the sentinels rule out is no candidate.
     Sentinels(&'a dyn PromotionOrder),
 }
 
@@ -175,9 +175,9 @@ impl ReplicaHistory {
                     .is_some_and(|offset| it.offset() >= offset)
         };
 
-        let successors = self.successors(supervisor);
-        let confirming = successors.iter().filter(has_write).count();
-        if confirming >= supervisor.needed_of(successors.len()) {
+        let candidates = self.candidates(supervisor);
+        let confirming = candidates.iter().filter(has_write).count();
+        if confirming >= supervisor.needed_of(candidates.len()) {
             self.on_settled();
         }
     }
@@ -264,7 +264,7 @@ impl ReplicaHistory {
 
 /// Decisions.
 impl ReplicaHistory {
-    /// Rules out the successors for which writes have waited long enough. Returns what the client
+    /// Rules out the candidates for which writes have waited long enough. Returns what the client
     /// must ask its cluster before it can rule out another.
     pub(super) fn rule_out(
         &mut self,
@@ -272,8 +272,8 @@ impl ReplicaHistory {
         supervisor: Supervisor<'_>,
     ) -> Option<ContactQuery> {
         let rank = self.first_rank(supervisor)?;
-        let successors = self.successors(supervisor);
-        let has_prompt_replica = successors.iter().any(|it| it.has_caught_up);
+        let candidates = self.candidates(supervisor);
+        let has_prompt_replica = candidates.iter().any(|it| it.has_caught_up);
 
         let mut verdicts = Vec::new();
         for (index, replica) in self.replicas.iter().enumerate() {
@@ -390,17 +390,17 @@ impl ReplicaHistory {
         self.replicas.iter().filter(is_later).count()
     }
 
-    /// Returns the successors that are not ruled out, if there are any.
+    /// Returns the candidates that are not ruled out, if there are any.
     pub(super) fn awaited(&self, supervisor: Supervisor<'_>) -> Option<Awaited> {
-        let mut successors = self.successors(supervisor);
-        successors.sort_by_key(|it| Reverse(it.offset()));
+        let mut candidates = self.candidates(supervisor);
+        candidates.sort_by_key(|it| Reverse(it.offset()));
 
-        let needed = supervisor.needed_of(successors.len());
-        let last_needed = successors.get(needed.checked_sub(1)?)?;
-        let answering = successors.iter().filter(|it| !it.is_silent()).count();
+        let needed = supervisor.needed_of(candidates.len());
+        let last_needed = candidates.get(needed.checked_sub(1)?)?;
+        let answering = candidates.iter().filter(|it| !it.is_silent()).count();
 
         Some(Awaited {
-            addresses: successors.iter().map(|it| it.address.clone()).collect(),
+            addresses: candidates.iter().map(|it| it.address.clone()).collect(),
             needed,
             reached: last_needed.offset(),
             seem_silent: answering < needed,
@@ -452,7 +452,7 @@ impl ReplicaHistory {
         self.offset.is_some()
     }
 
-    fn successors(&self, supervisor: Supervisor<'_>) -> Vec<&Replica> {
+    fn candidates(&self, supervisor: Supervisor<'_>) -> Vec<&Replica> {
         let Some(first) = self.first_rank(supervisor) else {
             return Vec::new();
         };
@@ -541,11 +541,11 @@ impl Replica {
 }
 
 impl Supervisor<'_> {
-    /// Returns how many of so many successors must confirm. In a cluster, the primary may be cut
+    /// Returns how many of so many candidates must confirm. In a cluster, the primary may be cut
     /// off together with those that have confirmed.
-    const fn needed_of(self, successors: usize) -> usize {
+    const fn needed_of(self, candidates: usize) -> usize {
         match self {
-            Self::Cluster(_) => successors,
+            Self::Cluster(_) => candidates,
             Self::Unknown | Self::Sentinels(_) => 1,
         }
     }

@@ -51,7 +51,7 @@ impl Recount {
 
     /// Takes a reply of the primary. Returns the list that a new connection has counted before it.
     ///
-    /// That list waits for this reply, because the new connection may have led to the successor of a
+    /// That list waits for this reply, because the new connection may have led to the candidate of a
     /// primary that has failed.
     #[inline]
     pub(super) fn on_reply(&mut self, reply: &QueryReply) -> Option<Replication> {

@@ -15,7 +15,7 @@ use crate::request::{MAX_WAIT_FOR_REPLICAS, Request, RequestId};
 /// The deferred writes of one connection, oldest first.
 pub(crate) struct UnconfirmedWrites<S> {
     writes: VecDeque<UnconfirmedWrite<S>>,
-    /// The offset that the successors have reached in the last list.
+    /// The offset that the candidates have reached in the last list.
     reached: u64,
     /// Set if more writes need nothing more than one review passes on: when the next is due.
     resume_at: Option<Instant>,
@@ -46,12 +46,12 @@ pub(crate) struct Deferral<S> {
     pub(crate) cause: Cause,
 }
 
-/// The executed writes that wait while the node looks for a successor of the primary.
+/// The executed writes that wait while the node looks for a candidate of the primary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Hold {
     #[default]
     Nothing,
-    /// Those that nothing else would repeat at the successor.
+    /// Those that nothing else would repeat at the candidate.
     Writes,
     /// New leases too.
     WritesAndGrants,

@@ -9,11 +9,11 @@ use crate::redis::rules::pipeline::entry::Entry;
 
 /// Returns the timeout for the default confirmation by a prompt replica. `time_left` is the least
 /// of the requests.
-pub(super) fn for_successor(time_left: Duration, round_trip: Duration) -> Duration {
+pub(super) fn for_candidate(time_left: Duration, round_trip: Duration) -> Duration {
     // If the replica is gone, the reply and then a list must come while the caller waits.
     let reserved = SERVER_TIMER_INTERVAL + 2 * round_trip + MARGIN;
     let available = time_left.saturating_sub(reserved);
-    available.clamp(MIN_FOR_SUCCESSOR, MAX_FOR_SUCCESSOR)
+    available.clamp(MIN_FOR_CANDIDATE, MAX_FOR_CANDIDATE)
 }
 
 /// Returns the timeout for the setting `replicas`, or `None` if no caller needs a `WAIT`.
@@ -74,17 +74,17 @@ const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(350);
 /// How often an idle server checks the timeout of a `WAIT`.
 const SERVER_TIMER_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The part of a call's time that no `WAIT` for a successor may use.
+/// The part of a call's time that no `WAIT` for a candidate may use.
 const MARGIN: Duration = Duration::from_millis(100);
 
-const MIN_FOR_SUCCESSOR: Duration = Duration::from_millis(10);
+const MIN_FOR_CANDIDATE: Duration = Duration::from_millis(10);
 
 /// The round trip to a replica on another continent. The requests behind a longer `WAIT` would be
 /// close to their timeout.
-pub(super) const MAX_FOR_SUCCESSOR: Duration = Duration::from_millis(200);
+pub(super) const MAX_FOR_CANDIDATE: Duration = Duration::from_millis(200);
 
-/// The timeout while the successors are late. With less, the queries of a fleet would load the server.
-pub(super) const FOR_LATE_SUCCESSOR: Duration = Duration::from_millis(50);
+/// The timeout while the candidates are late. With less, the queries of a fleet would load the server.
+pub(super) const FOR_LATE_CANDIDATE: Duration = Duration::from_millis(50);
 
 const MIN_FOR_SENTINEL: Duration = Duration::from_millis(20);
 

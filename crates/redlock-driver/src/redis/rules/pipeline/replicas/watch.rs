@@ -2,11 +2,11 @@
 //! default, without the setting `replicas`. [`ReplicaHistory`] says which replicas must confirm.
 //!
 //! - A *list* is the primary's reply to `INFO` or `ROLE`, with the offset of each replica.
-//! - The successors are *late* if they have not confirmed within a `WAIT`.
+//! - The candidates are *late* if they have not confirmed within a `WAIT`.
 //!
-//! While the successors are prompt, one `WAIT` behind each batch confirms it. While they are late,
+//! While the candidates are prompt, one `WAIT` behind each batch confirms it. While they are late,
 //! that would hold up releases and reads too. So batches then end with a list, their writes are
-//! deferred, and short `WAIT`s with further lists follow until the successors have reached their
+//! deferred, and short `WAIT`s with further lists follow until the candidates have reached their
 //! offset. If the primary tells no offsets, only the number in the reply to a `WAIT` confirms.
 
 use std::sync::Arc;
@@ -37,17 +37,17 @@ pub(crate) struct ReplicaWatch {
 }
 
 enum State {
-    /// No successor is known, all are ruled out, or the server refuses `WAIT`.
+    /// No candidate is known, all are ruled out, or the server refuses `WAIT`.
     Alone,
-    Confirming(Successors),
+    Confirming(Candidates),
 }
 
 /// The replicas for which writes wait.
-struct Successors {
+struct Candidates {
     addresses: Vec<Arc<str>>,
     /// How many of them must confirm.
     needed: usize,
-    /// For how many further replicas a `WAIT` waits, because it counts those that are no successors.
+    /// For how many further replicas a `WAIT` waits, because it counts those that are no candidates.
     quick_others: usize,
     /// There may be such replicas, so only a list shows which have confirmed.
     needs_list: bool,
@@ -57,7 +57,7 @@ struct Successors {
 /// What the reply to a query means for the deferred writes of its connection, and for the log.
 #[derive(Default)]
 pub(crate) struct Findings {
-    /// The offset of the primary and that which its successors have reached, if the reply has a list.
+    /// The offset of the primary and that which its candidates have reached, if the reply has a list.
     pub(super) offsets: Option<(u64, u64)>,
     /// Set if no deferred write can be confirmed any more.
     pub(super) failure: Option<Cause>,
@@ -123,7 +123,7 @@ impl ReplicaWatch {
     }
 
     pub(crate) const fn are_late(&self) -> bool {
-        matches!(&self.state, State::Confirming(successors) if successors.are_late)
+        matches!(&self.state, State::Confirming(candidates) if candidates.are_late)
     }
 
     /// Returns whether writes go on without replicas whose return only a list would show.
@@ -144,15 +144,15 @@ impl ReplicaWatch {
         may_block: bool,
         query: &mut Query,
     ) {
-        let State::Confirming(successors) = &self.state else {
+        let State::Confirming(candidates) = &self.state else {
             return;
         };
 
-        let has_wait = may_block && !successors.are_late;
+        let has_wait = may_block && !candidates.are_late;
         if has_wait {
-            query.add_wait(self.wait_behind_writes(successors.counted(), time_left));
+            query.add_wait(self.wait_behind_writes(candidates.counted(), time_left));
         }
-        if self.history.has_offsets() && (!has_wait || successors.needs_list) {
+        if self.history.has_offsets() && (!has_wait || candidates.needs_list) {
             query.ask(self.list);
         }
     }
@@ -165,7 +165,7 @@ impl ReplicaWatch {
 
         let needed = match &self.state {
             State::Alone => 0,
-            State::Confirming(successors) => successors.needed,
+            State::Confirming(candidates) => candidates.needed,
         };
         query.add_wait(self.wait_behind_writes(needed + 1, time_left));
     }
@@ -174,14 +174,14 @@ impl ReplicaWatch {
         let round_trip = self.round_trip.unwrap_or_default();
         Wait {
             replicas,
-            timeout: wait_timeout::for_successor(time_left, round_trip),
+            timeout: wait_timeout::for_candidate(time_left, round_trip),
         }
     }
 
     /// Returns the next query for deferred writes. `has_offset` says whether a list has followed the
     /// oldest of them.
     pub(crate) fn query_for_deferred(&self, has_offset: bool) -> Option<Query> {
-        let State::Confirming(successors) = &self.state else {
+        let State::Confirming(candidates) = &self.state else {
             return None;
         };
 
@@ -194,17 +194,17 @@ impl ReplicaWatch {
 
         let timeout = if !self.history.has_offsets() {
             // Each `WAIT` may cover more of the stream than the last, so it must outlast the lag.
-            wait_timeout::MAX_FOR_SUCCESSOR
-        } else if successors.are_late && !has_offset {
+            wait_timeout::MAX_FOR_CANDIDATE
+        } else if candidates.are_late && !has_offset {
             // A `WAIT` has just failed, perhaps because the replica is gone. Another would delay
             // that news.
             return Some(query);
         } else {
-            wait_timeout::FOR_LATE_SUCCESSOR
+            wait_timeout::FOR_LATE_CANDIDATE
         };
 
         query.add_wait(Wait {
-            replicas: successors.counted(),
+            replicas: candidates.counted(),
             timeout,
         });
         Some(query)
@@ -223,8 +223,8 @@ impl ReplicaWatch {
     /// Returns the cause for a write that ends without its confirmation. It names the replicas.
     pub(crate) fn explain(&self) -> Cause {
         let detail = match &self.state {
-            State::Confirming(successors) => {
-                let addresses = self.history.late(&successors.addresses).join(" or ");
+            State::Confirming(candidates) => {
+                let addresses = self.history.late(&candidates.addresses).join(" or ");
                 format!("no confirmation in time from replica {addresses}")
             }
             State::Alone => "the primary has lost its replica".to_owned(),
@@ -298,8 +298,8 @@ impl ReplicaWatch {
     pub(crate) fn on_settled(&mut self, after: Duration) {
         self.history.on_settled();
 
-        if let State::Confirming(successors) = &mut self.state {
-            successors.are_late = after > wait_timeout::MAX_FOR_SUCCESSOR;
+        if let State::Confirming(candidates) = &mut self.state {
+            candidates.are_late = after > wait_timeout::MAX_FOR_CANDIDATE;
         }
     }
 
@@ -314,12 +314,12 @@ impl ReplicaWatch {
 
     /// Takes a reply without a list, from a primary whose lists have offsets.
     fn on_count_beside_offsets(&mut self, batch: u64, reply: &QueryReply) -> Findings {
-        if let State::Confirming(successors) = &mut self.state
+        if let State::Confirming(candidates) = &mut self.state
             && reply.wait.is_some()
         {
-            successors.are_late = reply.confirming() < successors.needed;
+            candidates.are_late = reply.confirming() < candidates.needed;
 
-            if !successors.are_late && !successors.needs_list {
+            if !candidates.are_late && !candidates.needs_list {
                 self.settle(batch);
             }
         }
@@ -345,7 +345,7 @@ impl ReplicaWatch {
         };
 
         let is_confirmed = reply.confirming() >= awaited.needed;
-        self.state = State::Confirming(Successors {
+        self.state = State::Confirming(Candidates {
             addresses: awaited.addresses,
             needed: awaited.needed,
             quick_others: 0,
@@ -387,13 +387,13 @@ impl ReplicaWatch {
         };
         let quick_others = match &self.state {
             _ if !needs_list => 0,
-            State::Confirming(successors) if reply.wait.is_none() => successors.quick_others,
+            State::Confirming(candidates) if reply.wait.is_none() => candidates.quick_others,
             _ => count.quick_others,
         };
 
-        // A `WAIT` that has ended early has counted other replicas, and says nothing of a successor.
+        // A `WAIT` that has ended early has counted other replicas, and says nothing of a candidate.
         let seem_late = self.are_late() || count.has_timed_out || awaited.seem_silent;
-        self.state = State::Confirming(Successors {
+        self.state = State::Confirming(Candidates {
             addresses: awaited.addresses,
             needed: awaited.needed,
             quick_others: quick_others.min(others),
@@ -402,7 +402,7 @@ impl ReplicaWatch {
         });
 
         let written = list.offset.unwrap_or(u64::MAX);
-        let is_confirmed = count.successors >= awaited.needed || awaited.reached >= written;
+        let is_confirmed = count.candidates >= awaited.needed || awaited.reached >= written;
         if is_confirmed {
             self.settle(batch);
         }
@@ -414,7 +414,7 @@ impl ReplicaWatch {
         }
     }
 
-    /// Stops waiting for replicas, until a later reply shows a successor.
+    /// Stops waiting for replicas, until a later reply shows a candidate.
     fn go_on_alone(&mut self, supervisor: Supervisor<'_>) -> Findings {
         self.state = State::Alone;
         self.history.on_settled();
@@ -451,7 +451,7 @@ impl ReplicaWatch {
     }
 }
 
-impl Successors {
+impl Candidates {
     /// Returns for how many replicas a `WAIT` waits.
     const fn counted(&self) -> usize {
         self.needed + self.quick_others
@@ -461,12 +461,12 @@ impl Successors {
 /// What the number in the reply to a `WAIT` says, together with the list behind it.
 struct WaitCount {
     has_timed_out: bool,
-    /// How many listed successors are among the replicas that have confirmed.
-    successors: usize,
-    /// How many more replicas have confirmed than the listed ones that are no successors.
+    /// How many listed candidates are among the replicas that have confirmed.
+    candidates: usize,
+    /// How many more replicas have confirmed than the listed ones that are no candidates.
     beyond_others: usize,
-    /// How many replicas that are no successors have confirmed. The next `WAIT` waits for these too,
-    /// or they would end it before the successors have replied.
+    /// How many replicas that are no candidates have confirmed. The next `WAIT` waits for these too,
+    /// or they would end it before the candidates have replied.
     quick_others: usize,
 }
 
@@ -478,16 +478,16 @@ impl WaitCount {
         // Offsets only grow, so the replicas that `WAIT` has counted are those with the highest.
         let counted = list.online.iter().take(confirming);
         let listed_others = counted.clone().filter(is_other).count();
-        let beyond_successors = confirming.saturating_sub(awaited.addresses.len());
+        let beyond_candidates = confirming.saturating_sub(awaited.addresses.len());
 
         Self {
             has_timed_out: reply
                 .asked
                 .wait()
                 .is_some_and(|it| confirming < it.replicas),
-            successors: counted.count() - listed_others,
+            candidates: counted.count() - listed_others,
             beyond_others: confirming - listed_others,
-            quick_others: listed_others.max(beyond_successors),
+            quick_others: listed_others.max(beyond_candidates),
         }
     }
 }

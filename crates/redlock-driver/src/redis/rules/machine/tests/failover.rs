@@ -1,4 +1,4 @@
-//! A primary that has lost its last replica grants nothing until the node has looked for a successor.
+//! A primary that has lost its last replica grants nothing until the node has dialed again.
 
 use std::assert_matches;
 
@@ -84,20 +84,20 @@ fn pause_ends_when_the_replica_is_back() {
 }
 
 #[test]
-fn grant_that_has_waited_for_a_silent_replica_counts_unless_there_is_a_successor() {
-    for has_successor in [false, true] {
+fn grant_that_has_waited_for_a_silent_replica_counts_unless_there_is_a_new_primary() {
+    for has_new_primary in [false, true] {
         let mut node = Node::new(&format!("{PRIMARY} {REPLICA}"));
         node.call(set(1, 0)).unwrap();
 
         node.server
             .set("slave0:ip=a,port=1,state=online,offset=90,lag=5");
         node.server.replies.insert("WAIT", Value::Int(0));
-        node.other = has_successor.then(|| Node::new(PROMOTED).server);
+        node.other = has_new_primary.then(|| Node::new(PROMOTED).server);
         let grant = node.send(set(2, 0));
         node.pass(7_500);
 
         let result = node.result(grant).cloned().unwrap();
-        match has_successor {
+        match has_new_primary {
             true => assert_begins_again(result),
             false => assert_eq!(result, Ok(Reply::Ok)),
         }
@@ -141,7 +141,7 @@ fn idle_node_looks_only_during_the_pause() {
 }
 
 #[test]
-fn successor_gets_the_last_release_and_not_the_extension_that_has_waited() {
+fn new_primary_gets_the_last_release_and_not_the_extension_that_has_waited() {
     let mut node = without_replica();
     let extension = node.send(requested_extension());
 
@@ -150,7 +150,10 @@ fn successor_gets_the_last_release_and_not_the_extension_that_has_waited() {
     assert_begins_again(node.result(extension).cloned().unwrap());
     let missing = OffReason::ReplicasMissing(vec!["a:1".into()]);
     let ended = ProtectionEvent::Ended(Hazard::Failover, missing);
-    assert_eq!(node.notices, [Notice::Protection(ended), Notice::Successor]);
+    assert_eq!(
+        node.notices,
+        [Notice::Protection(ended), Notice::NewPrimary]
+    );
     assert_eq!(node.server.take_count("EVAL"), 1);
 
     node.pass(2_000);
@@ -158,7 +161,7 @@ fn successor_gets_the_last_release_and_not_the_extension_that_has_waited() {
 }
 
 #[test]
-fn successor_gets_a_release_that_no_call_has_followed() {
+fn new_primary_gets_a_release_that_no_call_has_followed() {
     let mut node = without_replica();
     node.other = Some(Node::new(PROMOTED).server);
 

@@ -1,18 +1,21 @@
 //! Decides which protections are in force at the server of the current connection.
 
-use std::mem;
 use std::sync::Arc;
 
-use crate::redis::codec::{Lineage, ListSource, Replication, RunReply, ServerState, Support};
+use super::NodeParts;
+use crate::redis::codec::{
+    ListSource, Replication, ReplicationIds, RunReply, ServerState, Support,
+};
+use crate::redis::rules::outbox::{Notice, Output};
+use crate::redis::rules::sentinel::SentinelState;
 use crate::redis::sentinel::rules::replicas::Candidates;
-use crate::request::{Hazard, NodeSettings, OffReason, Protection, Protections};
+use crate::request::{Hazard, LoggedOnce, NodeSettings, OffReason, Protection, Protections};
 
 /// What one node has concluded from the replies of its server.
 pub(crate) struct ProtectionReview {
     settings: NodeSettings,
     /// Whether holders read their keys, and so hear of a restart or an eviction in time.
     short_guard: Protection,
-    run_id: Option<Box<str>>,
     replication: Replicated,
     /// Whether the last list has a replica that is online.
     has_online_replica: bool,
@@ -33,7 +36,7 @@ enum Replicated {
 }
 
 /// For which replicas the writes of a connection wait.
-pub(crate) enum Confirmation {
+enum Confirmation {
     None,
     /// For all that a failover could promote first.
     Enough,
@@ -47,7 +50,6 @@ impl ProtectionReview {
         Self {
             settings,
             short_guard: Protection::Unknown,
-            run_id: None,
             replication: Replicated::Unknown,
             has_online_replica: false,
             last_online: Vec::new(),
@@ -68,12 +70,6 @@ impl ProtectionReview {
                 Protection::Off(OffReason::NoScripts)
             }
         };
-    }
-
-    /// Takes the server of a new connection. Returns whether it has restarted, or is another one.
-    pub(crate) fn take_other_run(&mut self, server: &ServerState) -> bool {
-        let run_id = server.run.as_ref().and_then(|run| run.id.clone());
-        mem::replace(&mut self.run_id, run_id) != self.run_id
     }
 
     /// Takes the protection against a failover that the other connections of the manager have found.
@@ -104,7 +100,11 @@ impl ProtectionReview {
         };
 
         // While a server loads its data, it has a backlog even if it has never had a replica.
-        if reply.lineage.as_ref().is_some_and(Lineage::is_loading) {
+        if reply
+            .replication_ids
+            .as_ref()
+            .is_some_and(ReplicationIds::is_loading)
+        {
             return false;
         }
 
@@ -120,8 +120,8 @@ impl ProtectionReview {
 
         // A backup leaves a backlog too, so that alone is no sign of a replica.
         let has_seen_replica = self.replication == Replicated::Yes;
-        let has_had_replica = match &reply.lineage {
-            Some(lineage) => lineage.has_backlog() && (has_seen_replica || lineage.was_promoted()),
+        let has_had_replica = match &reply.replication_ids {
+            Some(ids) => ids.has_backlog() && (has_seen_replica || ids.was_promoted()),
             None => has_seen_replica,
         };
 
@@ -142,17 +142,65 @@ impl ProtectionReview {
             self.last_online.extend(addresses);
         }
     }
+}
 
-    /// Returns this state if it differs from the last one of its hazard.
+/// Reports.
+impl ProtectionReview {
+    /// Notes a restart or a failover, after which the replicas have yet to connect. The log reports
+    /// that as the state of a new server, for which cron sends no mail.
+    pub(crate) fn on_other_server<S>(&mut self, node: &mut NodeParts<'_, S>) {
+        self.report(Hazard::Failover, Protection::Unknown, node);
+    }
+
+    /// Reports the protections that follow from `INFO` and the restart guard.
+    pub(crate) fn report_server<S>(&mut self, server: &ServerState, node: &mut NodeParts<'_, S>) {
+        self.report(Hazard::Restart, self.against_restart(), node);
+        self.report(Hazard::Eviction, self.against_eviction(server), node);
+    }
+
+    /// Reports the protection that follows from the replicas of the current connection.
     #[inline]
-    pub(crate) fn take_change(&mut self, hazard: Hazard, state: Protection) -> Option<Protection> {
+    pub(crate) fn report_failover<S>(&mut self, server: &ServerState, node: &mut NodeParts<'_, S>) {
+        let Some(connection) = node.connections.current() else {
+            return;
+        };
+        let candidates = node.kind.as_sentinel().and_then(SentinelState::candidates);
+
+        // Sentinels never promote a replica with the priority 0, so it needs no repair.
+        let is_promotable =
+            |address: &&Arc<str>| !candidates.is_some_and(|it| it.has_priority_0(address));
+        let left_out = connection.left_out_replicas().iter().filter(is_promotable);
+        let left_out: Vec<_> = left_out.cloned().collect();
+
+        let confirmation = match left_out[..] {
+            [] if connection.is_confirming() => Confirmation::Enough,
+            [] => Confirmation::None,
+            _ => Confirmation::Without(left_out),
+        };
+        let failover = self.against_failover(server, confirmation, candidates);
+
+        // If sentinels leave out a replica that works, the connection reports nothing.
+        if let Protection::Off(OffReason::ReplicasLeftOut(addresses)) = &failover
+            && *self.last.against(Hazard::Failover) == Protection::InForce
+        {
+            node.log_once(LoggedOnce::RuledOut, || Notice::RuledOut(addresses.clone()));
+        }
+        self.report(Hazard::Failover, failover, node);
+    }
+
+    /// Passes a state on if it has changed. The queues of a manager share its tracker, and one that
+    /// has not noticed a change yet must not undo the report of another.
+    #[inline]
+    fn report<S>(&mut self, hazard: Hazard, state: Protection, node: &mut NodeParts<'_, S>) {
         let last = self.last.against_mut(hazard);
         if *last == state {
-            return None;
+            return;
         }
-
         last.clone_from(&state);
-        Some(state)
+
+        if let Some(event) = node.health.set_protection(hazard, state) {
+            node.out.push(Output::Notice(Notice::Protection(event)));
+        }
     }
 }
 
@@ -160,7 +208,7 @@ impl ProtectionReview {
 impl ProtectionReview {
     /// Returns the protection against a restart. A server without a known age gets no vote from a
     /// long guard.
-    pub(crate) fn against_restart(&self) -> Protection {
+    fn against_restart(&self) -> Protection {
         if self.settings.restart_guard.is_some() {
             Protection::InForce
         } else {
@@ -168,14 +216,9 @@ impl ProtectionReview {
         }
     }
 
-    /// Returns whether the last review has found this protection in force.
-    pub(crate) fn was_in_force(&self, hazard: Hazard) -> bool {
-        *self.last.against(hazard) == Protection::InForce
-    }
-
     /// Returns the protection against a failover. `candidates` are the replicas that sentinels list.
     #[inline]
-    pub(crate) fn against_failover(
+    fn against_failover(
         &self,
         server: &ServerState,
         confirmation: Confirmation,
@@ -223,7 +266,7 @@ impl ProtectionReview {
         }
     }
 
-    pub(crate) fn against_eviction(&self, server: &ServerState) -> Protection {
+    fn against_eviction(&self, server: &ServerState) -> Protection {
         let never_evicts = server.memory.as_ref().is_some_and(|it| it.never_evicts());
 
         match server.info {

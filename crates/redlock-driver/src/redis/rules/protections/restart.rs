@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::{
-    Cause, CauseKind, ConnectStep, Fault, Instant, OtherHolders, Party, Problem, Reply,
-    RestartGuard, RunChange,
+    Cause, CauseKind, ConnectStep, Instant, OtherHolders, Party, Problem, Reply, RestartGuard,
+    RunChange,
 };
 
 use crate::redis::codec::{Mark, RunReply};
@@ -18,9 +18,9 @@ use crate::request::Request;
 pub(crate) struct RestartState {
     guard: RestartGuard,
     run: RunState,
-    /// The current connection has not replaced one that still worked.
-    follows_outage: bool,
-    /// A replica that lacks writes may have taken the place of the previous connection's server.
+    /// How the server has changed since it has last served commands.
+    change: RunChange,
+    /// A promoted replica may have taken the place of the previous connection's server.
     may_follow_failover: bool,
     /// Set from a restart until it is logged, at the end of its guard.
     restores: Option<RestoreCount>,
@@ -52,7 +52,7 @@ impl RestartState {
             } else {
                 RunState::Off
             },
-            follows_outage: false,
+            change: RunChange::Same,
             may_follow_failover: false,
             restores: None,
             key: None,
@@ -74,11 +74,16 @@ impl RestartState {
         self.key.as_ref()
     }
 
-    pub(crate) const fn on_dialled(&mut self, follows_outage: bool, may_follow_failover: bool) {
+    pub(crate) const fn on_dialled(&mut self, may_follow_failover: bool) {
         self.may_follow_failover |= may_follow_failover;
+    }
 
-        // A connection to a server that is loading does not end an outage.
-        self.follows_outage = follows_outage || matches!(self.run, RunState::Unavailable(_));
+    /// Notes that the server is not the same. Its guard begins when it serves commands.
+    pub(crate) const fn on_change(&mut self, change: RunChange) {
+        // A restart gives no proof for the server before the restarted one.
+        if matches!(self.change, RunChange::Same | RunChange::Restart) {
+            self.change = change;
+        }
     }
 
     /// Takes the failure of a dial, which may show that the server was not serving.
@@ -104,16 +109,16 @@ impl RestartState {
         reply: RunReply,
         out: &mut Outbox<S>,
     ) -> RunChange {
-        let mut change = RunChange::None;
+        let mut change = RunChange::Same;
         match reply {
             RunReply::Known(report, mark) => {
-                let follows_outage = mem::take(&mut self.follows_outage);
-                change = self.guard.observe(now, &report, follows_outage);
+                change = mem::take(&mut self.change);
+                self.guard.observe(now, &report, change);
 
                 // Without a run id, only the reply to a renewal shows what the server has.
                 let may_be_other =
                     mem::take(&mut self.may_follow_failover) && report.info.is_none();
-                if change == RunChange::None && may_be_other {
+                if change == RunChange::Same && may_be_other {
                     change = RunChange::Other;
                 }
 
@@ -133,7 +138,7 @@ impl RestartState {
             RunReply::Unsupported => self.run = RunState::Unsupported,
         }
 
-        if change != RunChange::None {
+        if change != RunChange::Same {
             self.log_restart(out);
         }
         if change == RunChange::Restart {
@@ -207,7 +212,7 @@ impl RestartState {
     }
 
     /// Returns why a request must not be written.
-    pub(crate) fn refusal(&self, request: &Request) -> Option<Fault> {
+    pub(crate) fn refusal(&self, request: &Request) -> Option<Cause> {
         let cause = match &self.run {
             // An extension could find its key missing before its lease has heard of the restart.
             RunState::Unavailable(cause) if request.extends_lease() => cause.clone(),
@@ -216,12 +221,23 @@ impl RestartState {
             _ if self.is_guarded() => Problem::Starting.cause(),
             _ => return None,
         };
-        Some(Fault::NotExecuted(cause))
+        Some(cause)
     }
 
     /// Returns whether a key that is restored now can get its proof.
     pub(crate) fn may_restore(&self, now: Instant) -> bool {
         self.mark().is_some() && self.is_guarded() && self.guard.may_restore(now)
+    }
+
+    /// Returns whether a lease needs this reply at once, without the evidence of sentinels: it says
+    /// that a key is missing after a restart, or was not restored.
+    pub(crate) fn is_urgent_refusal<S>(&self, now: Instant, ended: &EndedTry<S>) -> bool {
+        let request = &ended.entry().request;
+        match ended.reply() {
+            Ok(Reply::Nil | Reply::Array(_)) => request.is_restore(),
+            Ok(Reply::Int(0)) => request.extends_lease() && self.may_restore(now),
+            _ => false,
+        }
     }
 
     /// Returns whether a restore has found the keys of earlier holders, which a second try replaces.

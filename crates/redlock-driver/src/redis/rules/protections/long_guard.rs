@@ -1,14 +1,45 @@
 //! Applies what a server tells about its run to the core's [`Quarantine`], which is the long guard.
 
+use std::time::Duration;
+
 use redlock_core::{Instant, Quarantine};
 
-use crate::redis::codec::{ServerState, Support};
+use super::NodeParts;
+use crate::redis::codec::{Greeting, ServerState, Support};
+use crate::redis::rules::outbox::Output;
+use crate::request::LoggedOnce;
+
+/// Takes the replies to the queries of a dial, and reports the state of the guard.
+pub(super) fn on_greeting<S>(
+    guard: &mut Quarantine,
+    now: Instant,
+    greeting: &Greeting,
+    node: &mut NodeParts<'_, S>,
+) {
+    let observed = observe(guard, greeting.asked_at, now, &greeting.server);
+    node.health.set_quarantine(now, guard);
+
+    if let Err(reason) = observed {
+        let is_repetition = !node.health.mark_logged(LoggedOnce::NoAge);
+        node.out.push(Output::NoAge {
+            reason,
+            is_repetition,
+        });
+    } else {
+        node.health.forget_logged(LoggedOnce::NoAge);
+    }
+}
+
+/// Returns when to ask again for the age of a server that has not told it.
+pub(super) fn next_query(guard: &Quarantine, now: Instant) -> Option<Instant> {
+    (!guard.is_known()).then(|| now.saturating_add(AGE_INTERVAL))
+}
 
 /// Takes the reply to an `INFO` that was sent at `asked_at`.
 ///
 /// # Errors
 /// Why the age of the server is not known. Such a server does not vote.
-pub(crate) fn observe(
+fn observe(
     guard: &mut Quarantine,
     asked_at: Instant,
     now: Instant,
@@ -35,10 +66,10 @@ fn explain(server: &ServerState, missing_field: &str) -> String {
     }
 }
 
+const AGE_INTERVAL: Duration = Duration::from_secs(1);
+
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::redis::rules::testing::{at, server_state};
     use crate::redis::testing::set;

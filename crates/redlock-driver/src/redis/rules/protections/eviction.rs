@@ -17,10 +17,11 @@
 
 use std::time::Duration;
 
-use redlock_core::{Cause, CauseKind, Instant, Problem, RestartGuard};
+use redlock_core::{Cause, CauseKind, Fault, Instant, Problem, Reply, RestartGuard};
 
 use super::dial_query::EvictionQuery;
 use crate::redis::codec::{Memory, ServerState};
+use crate::redis::rules::pipeline::{EndedTry, Topics};
 use crate::request::{Request, Role};
 
 /// What a node knows of the evictions of its server.
@@ -28,8 +29,6 @@ pub(crate) struct EvictionWatch {
     /// Whether grants wait after an eviction at an unknown time. That is a part of the restart
     /// guard, without which no holder probes its key.
     has_guard: bool,
-    /// The run that has the count.
-    run_id: Option<Box<str>>,
     count: u64,
     /// When the count of this run was last read.
     read_at: Option<Instant>,
@@ -57,7 +56,6 @@ impl EvictionWatch {
     pub(crate) const fn new(has_guard: bool) -> Self {
         Self {
             has_guard,
-            run_id: None,
             count: 0,
             read_at: None,
             has_just_found_full: false,
@@ -74,15 +72,9 @@ impl EvictionWatch {
         self.replied_at = Some(now);
         let count = reply.evicted_keys?;
 
-        // The count of another run cannot be compared. `CONFIG RESETSTAT` lowers it.
-        let is_other_run = reply.run.as_ref().is_some_and(|run| run.id != self.run_id);
-        if is_other_run || count < self.count {
-            self.count = 0;
-            self.read_at = None;
-            self.wait_until = None;
-        }
-        if is_other_run {
-            self.run_id = reply.run.as_ref().and_then(|run| run.id.clone());
+        // `CONFIG RESETSTAT` lowers it.
+        if count < self.count {
+            self.forget_count();
         }
 
         let has_grown = count > self.count;
@@ -93,6 +85,13 @@ impl EvictionWatch {
         self.count = count;
         self.read_at = Some(now);
         Some(has_grown)
+    }
+
+    /// Forgets the count, because the next one cannot be compared with it.
+    pub(crate) const fn forget_count(&mut self) {
+        self.count = 0;
+        self.read_at = None;
+        self.wait_until = None;
     }
 
     /// Takes the count behind a reply on a retired connection, which may lead to another server.
@@ -179,29 +178,59 @@ impl EvictionWatch {
         is_seen && now.saturating_since(growth.read_at) < ttl.max(growth.min_refusal)
     }
 
+    /// Turns the yes of a server that evicts into a fault. The lease then deletes its key.
+    pub(crate) fn judge<S>(
+        &self,
+        written_at: Instant,
+        server: &ServerState,
+        ended: EndedTry<S>,
+    ) -> EndedTry<S> {
+        let request = &ended.entry().request;
+        let is_granted = match ended.reply() {
+            Ok(Reply::Error(_)) | Err(_) => false,
+            Ok(reply) => !(request.description.is_taken)(reply),
+        };
+
+        match self.refusal(written_at, server, request) {
+            Some(cause) if is_granted => ended.replace(Fault::Unknown(cause)),
+            _ => ended,
+        }
+    }
+
     /// Returns whether the last reply is recent enough to refuse requests without writing them.
     pub(crate) fn is_recent(&self, now: Instant) -> bool {
         self.replied_at
             .is_some_and(|at| now.saturating_since(at) < MAX_AGE)
     }
 
-    /// Returns whether this request must wait for a recent reply. The key of a refused acquire is
+    /// Returns the questions for whose reply this request must wait. The key of a refused acquire is
     /// deleted again, but an item would stay in its queue.
-    pub(crate) fn needs_recent_reply(
+    pub(crate) fn query_before(
         &self,
         now: Instant,
         server: &ServerState,
         request: &Request,
-    ) -> bool {
-        let is_item_at_risk =
-            |memory| request.description.stores_item && is_at_risk(request, memory);
-        server.evictable_memory().is_some_and(is_item_at_risk)
-            || self.refusal(now, server, request).is_some()
+    ) -> Option<Topics> {
+        let memory = server.evictable_memory()?;
+        let is_item_at_risk = request.description.stores_item && is_at_risk(request, memory);
+        let needs_reply = is_item_at_risk || self.refusal(now, server, request).is_some();
+        if !needs_reply || self.is_recent(now) {
+            return None;
+        }
+
+        // The refusal after a promotion ends by the offset of the server.
+        if server.is_just_promoted == Some(true) {
+            Some(Topics::EVICTION | Topics::REPLICATION)
+        } else {
+            Some(Topics::EVICTION)
+        }
     }
 
-    /// Returns until when grants wait, unless the server has the mark of its count.
-    pub(crate) const fn wait_until(&self) -> Option<Instant> {
-        self.wait_until
+    /// Returns until when grants wait, unless the server has the mark of its count. At a full server
+    /// they fail instead.
+    pub(crate) fn wait_until(&self, server: &ServerState) -> Option<Instant> {
+        let may_grant = server.evictable_memory().is_some() && !server.is_full();
+        if may_grant { self.wait_until } else { None }
     }
 
     /// Returns what a dial does about the mark, at this time.

@@ -1,24 +1,4 @@
-//! Keeps what a server has told about itself, and has the rules that follow from it.
-//!
-//! | module | what it decides |
-//! | --- | --- |
-//! | [`dial_query`] | what a dial asks the server |
-//! | [`replica_count`] | how many replicas a server has that does not list them |
-//! | [`restart`] | what a server that has just started is sent, and which keys may be restored |
-//! | [`watches`] | which keys of held leases are read, and which leases hear of a loss |
-//! | [`long_guard`] | whether the server has run for long enough to vote |
-//! | [`succession`] | whether another primary may have taken the place of the server |
-//! | [`eviction`] | whether the server is evicting keys, and grants nothing |
-//! | [`protection`] | which protections are in force |
-
-pub(super) mod dial_query;
-pub(super) mod eviction;
-pub(super) mod long_guard;
-pub(super) mod protection;
-pub(super) mod replica_count;
-pub(super) mod restart;
-pub(super) mod succession;
-pub(super) mod watches;
+//! Keeps what a server has told about itself, and when a command that it has refused is sent again.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Keeps the *watches* of held leases, and decides which of their keys are read.
 //!
 //! A watch is a request that is never written. It ends when the server may have forgotten the key of
-//! its lease. While there are watches, a *probe* reads one key twice a second, so that a restart is
-//! noticed within the guard. The keys take turns. A *sweep* reads all of them: after a probe has
+//! its lease. While there are watches, a *key check* reads one key twice a second, so that a restart is
+//! noticed within the guard. The keys take turns. A *sweep* reads all of them: after a check has
 //! missed its key, and after evictions.
 
 use std::collections::BTreeMap;
@@ -21,10 +21,10 @@ pub(crate) struct LeaseWatches<S> {
     watches: BTreeMap<RequestId, Entry<S>>,
     /// When the node has last found that the server may have restarted.
     restarted_at: Option<Instant>,
-    probed_at: Instant,
-    /// When a probe was sent that has missed its key, while leases of that time may lack a watch.
+    checked_at: Instant,
+    /// When a check was sent that has missed its key, while leases of that time may lack a watch.
     missed_at: Option<Instant>,
-    round: Round,
+    pass: Pass,
     further: FurtherReads,
     /// When the server was last seen to evict keys, unless a sweep has followed.
     evicted_at: Option<Instant>,
@@ -32,24 +32,24 @@ pub(crate) struct LeaseWatches<S> {
 
 /// The keys that have yet to be read, before all get their next turn.
 #[derive(Default)]
-struct Round {
+struct Pass {
     next: (RequestId, usize),
-    /// Later watches wait for the next round. Otherwise new leases could keep it from ending.
+    /// Later watches wait for the next pass. Otherwise new leases could keep it from ending.
     last: RequestId,
 }
 
-/// What is read when the last probe has its reply.
+/// What is read when the last check has its reply.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FurtherReads {
-    /// Nothing. The last probes were those of a sweep, so a missing key begins no other.
+    /// Nothing. The last checks were those of a sweep, so a missing key begins no other.
     AfterSweep,
     /// Nothing, unless the reply shows evictions or a missing key.
-    AfterProbe,
+    AfterCheck,
     /// Some keys, because the server is evicting.
     Some,
     /// Nothing, unless one of those is missing.
     AfterSome,
-    /// The rest of the round.
+    /// The rest of the pass.
     Sweep,
 }
 
@@ -59,9 +59,9 @@ impl<S> LeaseWatches<S> {
         Self {
             watches: BTreeMap::new(),
             restarted_at: None,
-            probed_at: Instant::EPOCH,
+            checked_at: Instant::EPOCH,
             missed_at: None,
-            round: Round::default(),
+            pass: Pass::default(),
             further: FurtherReads::AfterSweep,
             evicted_at: None,
         }
@@ -114,25 +114,25 @@ impl<S> LeaseWatches<S> {
     }
 }
 
-/// Probes.
+/// Key checks.
 impl<S> LeaseWatches<S> {
-    pub(crate) const fn probed_at(&self) -> Instant {
-        self.probed_at
+    pub(crate) const fn checked_at(&self) -> Instant {
+        self.checked_at
     }
 
-    /// Returns when the next probe is due, if there are watches.
-    pub(crate) const fn next_probe(&self) -> Instant {
-        self.probed_at.saturating_add(PROBE_INTERVAL)
+    /// Returns when the next check is due, if there are watches.
+    pub(crate) const fn next_check(&self) -> Instant {
+        self.checked_at.saturating_add(CHECK_INTERVAL)
     }
 
-    /// Returns the next probe, which is due.
-    pub(crate) fn take_probe(&mut self, now: Instant) -> Option<Request> {
-        self.probed_at = now;
+    /// Returns the next check, which is due.
+    pub(crate) fn take_check(&mut self, now: Instant) -> Option<Request> {
+        self.checked_at = now;
         self.missed_at
-            .take_if(|at| now.saturating_since(*at) >= 2 * PROBE_INTERVAL);
+            .take_if(|at| now.saturating_since(*at) >= 2 * CHECK_INTERVAL);
 
         if self.further != FurtherReads::Sweep {
-            self.further = FurtherReads::AfterProbe;
+            self.further = FurtherReads::AfterCheck;
         }
         self.read_in_turn(now)
     }
@@ -144,7 +144,7 @@ impl<S> LeaseWatches<S> {
     pub(crate) fn on_count(&mut self, now: Instant, has_grown: bool) {
         if has_grown {
             self.evicted_at = Some(now);
-            if self.further == FurtherReads::AfterProbe {
+            if self.further == FurtherReads::AfterCheck {
                 self.further = FurtherReads::Some;
             }
             return;
@@ -156,17 +156,17 @@ impl<S> LeaseWatches<S> {
         }
     }
 
-    /// Takes the reply to a probe, and ends its watch if the key is missing.
-    pub(crate) fn on_probe_reply(
+    /// Takes the reply to a check, and ends its watch if the key is missing.
+    pub(crate) fn on_check_reply(
         &mut self,
         id: RequestId,
-        probe: &EndedTry<S>,
+        check: &EndedTry<S>,
         out: &mut Outbox<S>,
     ) {
         let Some(token) = self.watches.get(&id).and_then(|watch| watch.request.token) else {
             return;
         };
-        let is_missing = match probe.reply() {
+        let is_missing = match check.reply() {
             Ok(Reply::Nil | Reply::Int(0)) => true,
             Ok(Reply::Text(value)) => !value.starts_with(token.to_hex().as_bytes()),
             _ => false,
@@ -180,15 +180,15 @@ impl<S> LeaseWatches<S> {
         }
         let is_of_sweep = matches!(self.further, FurtherReads::Sweep | FurtherReads::AfterSweep);
         if !is_of_sweep {
-            self.missed_at = Some(self.probed_at);
+            self.missed_at = Some(self.checked_at);
             self.begin_sweep();
         }
     }
 
-    /// Returns the further probes that are sent once the earlier ones have their replies.
-    pub(crate) fn take_further_probes(&mut self, now: Instant) -> Vec<Request> {
+    /// Returns the further checks that are sent once the earlier ones have their replies.
+    pub(crate) fn take_further_checks(&mut self, now: Instant) -> Vec<Request> {
         match self.further {
-            FurtherReads::AfterSweep | FurtherReads::AfterProbe | FurtherReads::AfterSome => {
+            FurtherReads::AfterSweep | FurtherReads::AfterCheck | FurtherReads::AfterSome => {
                 Vec::new()
             }
             FurtherReads::Some => {
@@ -202,24 +202,24 @@ impl<S> LeaseWatches<S> {
                 (0..count).map_while(|_| self.read_in_turn(now)).collect()
             }
             FurtherReads::Sweep => {
-                let probes: Vec<_> = (0..READS_OF_SWEEP)
+                let checks: Vec<_> = (0..READS_OF_SWEEP)
                     .map_while(|_| self.read_next(now))
                     .collect();
-                if probes.len() < READS_OF_SWEEP {
+                if checks.len() < READS_OF_SWEEP {
                     self.further = FurtherReads::AfterSweep;
                 }
-                probes
+                checks
             }
         }
     }
 
     fn begin_sweep(&mut self) {
-        self.begin_round();
+        self.begin_pass();
         self.further = FurtherReads::Sweep;
     }
 
-    fn begin_round(&mut self) {
-        self.round = Round {
+    fn begin_pass(&mut self) {
+        self.pass = Pass {
             next: Default::default(),
             last: self.watches.keys().next_back().copied().unwrap_or_default(),
         };
@@ -227,15 +227,15 @@ impl<S> LeaseWatches<S> {
 
     fn read_in_turn(&mut self, now: Instant) -> Option<Request> {
         self.read_next(now).or_else(|| {
-            self.begin_round();
+            self.begin_pass();
             self.read_next(now)
         })
     }
 
-    /// Returns the probe for the next key of the round.
+    /// Returns the check for the next key of the pass.
     fn read_next(&mut self, now: Instant) -> Option<Request> {
-        let (first, first_index) = self.round.next;
-        let last = self.round.last;
+        let (first, first_index) = self.pass.next;
+        let last = self.pass.last;
 
         for (&id, watch) in self
             .watches
@@ -244,26 +244,26 @@ impl<S> LeaseWatches<S> {
         {
             let index = if id == first { first_index } else { 0 };
             let timeout = watch.request.details.as_ref()?.options.reply_timeout;
-            let deadline = now.saturating_add(timeout.max(PROBE_INTERVAL));
+            let deadline = now.saturating_add(timeout.max(CHECK_INTERVAL));
 
-            if let Some(probe) = watch.request.to_key_probe(id, index, deadline) {
-                self.round.next = (id, index + 1);
-                return Some(probe);
+            if let Some(check) = watch.request.to_key_check(id, index, deadline) {
+                self.pass.next = (id, index + 1);
+                return Some(check);
             }
         }
         None
     }
 }
 
-/// The time between two probes. The guard leaves time for that, a probe without a reply, a dial and
+/// The time between two checks. The guard leaves time for that, a check without a reply, a dial and
 /// two round trips.
-const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// For how long the count of evictions stands still before a sweep: two probes. The sweep then has
+/// For how long the count of evictions stands still before a sweep: two checks. The sweep then has
 /// 500 ms before another client may get a grant.
 const EVICTION_END: Duration = Duration::from_millis(900);
 
-/// How many further keys each probe reads while the server evicts. With the default ttl, that adds
+/// How many further keys each check reads while the server evicts. With the default ttl, that adds
 /// two thirds to the renewals of 1,000 leases.
 const READS_WHILE_EVICTING: usize = 32;
 

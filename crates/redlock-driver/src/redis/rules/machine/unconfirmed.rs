@@ -39,7 +39,8 @@ impl<S> NodeMachine<S> {
         let has_ruled_out = matches!(findings.event, Some(ReplicaEvent::RuledOut(_)));
         if (has_gone_on_alone || has_ruled_out) && !self.connections.is_current(batch.generation) {
             self.connections.follow_replicas_of(batch.generation);
-            self.review_failover_protection();
+            let (protections, mut node) = self.split();
+            protections.report_failover(&mut node);
         }
         findings
     }
@@ -77,7 +78,7 @@ impl<S> NodeMachine<S> {
         self.log_replicas(findings.event);
         for write in settled {
             let number = write.batch;
-            let ended = self.judge_by_primary(generation, write.ended);
+            let ended = self.protections.failover().judge(generation, write.ended);
             self.finish_or_defer(now, BatchId { generation, number }, ended);
         }
     }
@@ -91,7 +92,8 @@ impl<S> NodeMachine<S> {
         replies: &BatchReplies<S>,
         ended: EndedTry<S>,
     ) {
-        let ended = self.judge_by_primary(batch.generation, ended);
+        let written_at = now.saturating_sub(replies.took());
+        let ended = self.protections.judge(batch.generation, written_at, ended);
         let ended = match self.connections.get_mut(batch.generation) {
             Some(connection) => connection.defer_if_unconfirmed(now, replies, ended),
             None => Some(ended),
@@ -155,19 +157,20 @@ impl<S> NodeMachine<S> {
     }
 
     pub(super) fn log_replicas(&mut self, event: Option<ReplicaEvent>) {
+        let (_, mut node) = self.split();
         match event {
             None => {}
             Some(ReplicaEvent::RuledOut(addresses)) => {
-                self.log_once(LoggedOnce::RuledOut, || Notice::RuledOut(addresses));
+                node.log_once(LoggedOnce::RuledOut, || Notice::RuledOut(addresses));
             }
             Some(ReplicaEvent::Back) => {
-                let was_logged = self.health.tracker().forget_logged(LoggedOnce::RuledOut);
+                let was_logged = node.health.forget_logged(LoggedOnce::RuledOut);
                 if was_logged {
-                    self.out.push(Output::Notice(Notice::ReplicaBack));
+                    node.out.push(Output::Notice(Notice::ReplicaBack));
                 }
             }
             Some(ReplicaEvent::WaitRefused(cause)) => {
-                self.log_once(LoggedOnce::NoWait, || Notice::NoWait(cause));
+                node.log_once(LoggedOnce::NoWait, || Notice::NoWait(cause));
             }
         }
     }

@@ -7,7 +7,7 @@ use super::info::{InfoFields, UPTIME};
 
 /// The place of a primary among those that have followed each other.
 #[derive(Clone, Debug)]
-pub(crate) struct Lineage {
+pub(crate) struct ReplicationIds {
     /// The id of its replication stream.
     id: Arc<str>,
     /// The id of the stream that it got as a replica, if it was promoted in this run.
@@ -20,7 +20,7 @@ pub(crate) struct Lineage {
     is_loading: bool,
 }
 
-impl Lineage {
+impl ReplicationIds {
     /// Reads the default sections of `INFO`. Returns `None` if the server lacks their fields.
     pub(super) fn from_info(fields: InfoFields<'_>) -> Option<Self> {
         let id = fields.get("master_replid")?;
@@ -105,17 +105,17 @@ const MAX_TIME_TO_DEMOTION: Duration = Duration::from_secs(60);
 mod tests {
     use super::*;
 
-    fn lineage(id: &str, previous: &str, uptime: u64, input_bytes: Option<u64>) -> Lineage {
+    fn ids(id: &str, previous: &str, uptime: u64, input_bytes: Option<u64>) -> ReplicationIds {
         let mut text =
             format!("master_replid:{id}\nmaster_replid2:{previous}\n{UPTIME}:{uptime}\n");
         if let Some(bytes) = input_bytes {
             text += &format!("total_net_repl_input_bytes:{bytes}\n");
         }
-        Lineage::from_info(InfoFields(&text)).unwrap()
+        ReplicationIds::from_info(InfoFields(&text)).unwrap()
     }
 
     #[track_caller]
-    fn assert_replaces(current: &Lineage, old: &Lineage) {
+    fn assert_replaces(current: &ReplicationIds, old: &ReplicationIds) {
         assert!(current.replaces(old));
         assert!(!old.replaces(current));
         assert!(!current.replaces(current));
@@ -124,21 +124,21 @@ mod tests {
     #[test]
     fn promoted_replica_replaces_its_primary_although_that_is_older() {
         for input_bytes in [Some(5), None] {
-            let promoted = lineage("b", "a", 10, input_bytes);
-            assert_replaces(&promoted, &lineage("a", "000", 900, input_bytes));
+            let promoted = ids("b", "a", 10, input_bytes);
+            assert_replaces(&promoted, &ids("a", "000", 900, input_bytes));
         }
     }
 
     #[test]
     fn promoted_replica_replaces_a_primary_that_returns_after_a_crash() {
-        let promoted = lineage("b", "a", 900, Some(5));
-        assert_replaces(&promoted, &lineage("c", "000", 3, Some(0)));
-        assert_replaces(&promoted, &lineage("c", "a", 3, Some(0)));
+        let promoted = ids("b", "a", 900, Some(5));
+        assert_replaces(&promoted, &ids("c", "000", 3, Some(0)));
+        assert_replaces(&promoted, &ids("c", "a", 3, Some(0)));
     }
 
     #[test]
     fn server_from_a_snapshot_does_not_replace_the_primary_that_has_saved_it() {
-        let copy = lineage("b", "a", 3, Some(0));
-        assert_replaces(&lineage("a", "000", 900, Some(0)), &copy);
+        let copy = ids("b", "a", 3, Some(0));
+        assert_replaces(&ids("a", "000", 900, Some(0)), &copy);
     }
 }

@@ -10,6 +10,7 @@ use redlock_core::{
     Cause, ConnectStep, ErrorClass, Instant, Problem, Reply, RestartGuard, RunInfo, RunReport,
 };
 
+use super::identity;
 use super::replica_count::{CountScope, ReplicaCount};
 use crate::redis::codec::{Greeting, Mark, PackedPipeline, RunReply, ServerState, Support};
 use crate::redis::rules::pipeline::Topology;
@@ -271,19 +272,8 @@ impl DialQuery {
         saves_scripts.then_some(run.id)
     }
 
-    /// Returns the run, with the promotion of a server behind a plain URL.
-    ///
-    /// There the client cannot tell which replica will be promoted, so another one may have
-    /// confirmed its writes. Sentinels and a cluster name the candidates.
     fn run_info(&self) -> Option<RunInfo> {
-        let mut run = self.server.run_info().ok()?;
-        if self.topology == Topology::Standalone
-            && let Some(lineage) = &self.server.lineage
-            && lineage.was_promoted()
-        {
-            run.promotion = Some(Box::from(&**lineage.id()));
-        }
-        Some(run)
+        identity::run_of(&self.server, self.topology)
     }
 
     /// Returns the run of a server that refuses the mark. Its guard ends by its uptime.

@@ -1,0 +1,742 @@
+//! The protections of a node: what it asks its server, which requests it does not write, and which
+//! replies do not count.
+//!
+//! [`NodeProtections`] passes each input to these modules, and none of them sees the machine.
+//!
+//! | module | what it decides |
+//! | --- | --- |
+//! | [`dial_query`], [`replica_count`] | what a dial asks the server |
+//! | [`known_server`] | what the server has told, and which commands it refuses |
+//! | [`identity`] | whether the server is the same, restarted, promoted or another |
+//! | [`restart`] | what a server that may lack keys is sent, and which keys may be restored |
+//! | [`long_guard`] | whether the server has run for long enough to vote |
+//! | [`eviction`] | whether the server is evicting keys, and grants nothing |
+//! | [`failover`] | whether another primary may have taken the place of the server |
+//! | [`role`] | what a replica is sent |
+//! | [`watches`] | which keys of held leases are read, and which leases hear of a loss |
+//! | [`review`] | which protections are in force |
+
+pub(super) mod dial_query;
+mod eviction;
+pub(super) mod failover;
+mod identity;
+mod known_server;
+mod long_guard;
+pub(super) mod replica_count;
+mod restart;
+mod review;
+pub(super) mod role;
+mod watches;
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
+
+use redlock_core::{Cause, Fault, Instant, Quarantine, Reply, RunChange};
+
+use self::dial_query::DialQuery;
+use self::eviction::EvictionWatch;
+use self::failover::{DialVerdict, EndedDial, FailoverDetection};
+use self::identity::{Found, ServerIdentity};
+use self::known_server::KnownServer;
+use self::replica_count::CountScope;
+use self::restart::{QUERY_INTERVAL, RestartState};
+use self::review::ProtectionReview;
+use self::watches::LeaseWatches;
+use super::connections::host_name::HostTrust;
+use super::connections::set::ConnectionSet;
+use super::kind::NodeKind;
+use super::outbox::{GuardQuery, Notice, Outbox, Output};
+use super::pipeline::{EndedTry, Entry, QueryReply, Topics, Topology};
+use crate::redis::codec::{Greeting, Memory, RunReply, ServerState, Support};
+use crate::request::{
+    Hazard, HealthTracker, LoggedOnce, NodeSettings, Request, RequestId, RequestKind,
+};
+
+/// The protections of one node. `S` receives the reply to a request.
+pub(crate) struct NodeProtections<S> {
+    settings: NodeSettings,
+    topology: Topology,
+    server: KnownServer,
+    identity: ServerIdentity,
+
+    restart: RestartState,
+    /// `None` without a long restart guard.
+    long_guard: Option<Quarantine>,
+    /// `None` with `allow_eviction`.
+    eviction: Option<EvictionWatch>,
+    failover: FailoverDetection,
+    review: ProtectionReview,
+
+    watches: LeaseWatches<S>,
+    /// The calls that wait until the server grants leases.
+    paused_calls: BTreeMap<RequestId, Entry<S>>,
+}
+
+/// The other parts of a node that its protections read or change.
+pub(crate) struct NodeParts<'a, S> {
+    pub(crate) connections: &'a mut ConnectionSet<S>,
+    pub(crate) host: &'a HostTrust,
+    pub(crate) kind: &'a NodeKind<S>,
+    pub(crate) health: &'a HealthTracker,
+    pub(crate) out: &'a mut Outbox<S>,
+}
+
+/// What the server of the current connection has said about its role.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ServerRole {
+    /// Nothing, or that it is a primary.
+    Primary,
+    /// That it is a replica. It may have been promoted since.
+    WasReplica,
+    /// The same in the reply that has just come.
+    Replica,
+}
+
+impl<S> NodeParts<'_, S> {
+    /// Returns whether this is the connection whose server the protections follow. A fallback may
+    /// lead to another server, whose run says nothing about the kept one.
+    pub(crate) fn is_in_use(&self, generation: u64) -> bool {
+        self.connections.is_current(generation) && !self.connections.has_kept(self.host)
+    }
+
+    /// Logs a notice, unless this node or one of its queues has done that.
+    pub(crate) fn log_once(&mut self, subject: LoggedOnce, notice: impl FnOnce() -> Notice) {
+        if self.health.mark_logged(subject) {
+            self.out.push(Output::Notice(notice()));
+        }
+    }
+}
+
+/// Start, stop and questions.
+impl<S> NodeProtections<S> {
+    pub(crate) fn new(settings: NodeSettings, topology: Topology) -> Self {
+        let has_guard = settings.applies_short_guard();
+        Self {
+            settings,
+            topology,
+            server: KnownServer::default(),
+            identity: ServerIdentity::new(topology),
+            restart: RestartState::new(has_guard),
+            long_guard: settings.restart_guard.map(Quarantine::new),
+            eviction: settings
+                .refuses_eviction
+                .then(|| EvictionWatch::new(has_guard)),
+            failover: FailoverDetection::default(),
+            review: ProtectionReview::new(settings),
+            watches: LeaseWatches::new(),
+            paused_calls: BTreeMap::new(),
+        }
+    }
+
+    /// Ends all parked requests, because the node stops.
+    pub(crate) fn stop(&mut self, cause: &Cause, out: &mut Outbox<S>) {
+        self.wake_paused_calls(out);
+        self.watches.stop(cause, out);
+    }
+
+    #[inline]
+    pub(crate) const fn failover(&self) -> &FailoverDetection {
+        &self.failover
+    }
+
+    /// Returns whether calls wait for the short restart guard.
+    pub(crate) const fn has_guard(&self) -> bool {
+        self.restart.is_on()
+    }
+
+    /// Returns whether the primary behind a plain URL has a replica, or has had one.
+    pub(crate) fn is_replicated(&self) -> bool {
+        self.failover.is_replicated(&self.identity)
+    }
+
+    #[inline]
+    pub(crate) fn can_evict(&self) -> bool {
+        self.evictable_memory().is_some()
+    }
+
+    /// Returns the memory of a server that can evict keys, unless the user allows that.
+    #[inline]
+    fn evictable_memory(&self) -> Option<&Memory> {
+        self.eviction.as_ref()?;
+        self.server.state().evictable_memory()
+    }
+
+    /// Returns whether only its address can lead the node to a promoted replica.
+    fn follows_address(&self) -> bool {
+        self.topology == Topology::Standalone && self.settings.follows_replicas
+    }
+
+    const fn needs_info(&self) -> bool {
+        self.settings.follows_replicas || self.eviction.is_some()
+    }
+}
+
+/// Dials.
+impl<S> NodeProtections<S> {
+    /// Remembers the key of a request that causes a dial.
+    pub(crate) fn on_request_for_dial(&mut self, request: &Request) {
+        self.restart.remember_key(request);
+    }
+
+    /// Returns what a new connection asks its server before it is used, if anything. `key` is that of
+    /// a request that waits.
+    pub(crate) fn dial_query(&self, now: Instant, key: Option<&Arc<str>>) -> Option<DialQuery> {
+        let query = self.repeated_dial_query(now, key)?;
+        if !self.may_count_replicas() {
+            return Some(query);
+        }
+
+        let scope = if self.has_watches() {
+            CountScope::UnlessRestarted
+        } else {
+            CountScope::Whole
+        };
+        Some(query.with_count(scope))
+    }
+
+    /// Returns those of the queries of a dial that can be repeated on a connection in use.
+    pub(crate) fn repeated_dial_query(
+        &self,
+        now: Instant,
+        key: Option<&Arc<str>>,
+    ) -> Option<DialQuery> {
+        let server = self.server.state();
+        let has_guard = self.settings.restores_leases;
+        let is_first = matches!(server.info, Support::NotAsked | Support::Closes);
+
+        // Without a guard, later connections ask behind their first write, which saves a round trip.
+        let needs_count = self.may_count_replicas() && server.hides_replicas();
+        let is_needed =
+            has_guard || needs_count || self.is_replicated() || (is_first && self.needs_info());
+        if !is_needed || !self.server.may_query_in_dial(now) {
+            return None;
+        }
+
+        // The user may access the key of each current or recent request.
+        let key = key.or_else(|| self.watches.any_key());
+        let key = key.or_else(|| self.restart.recent_key()).cloned();
+
+        // A long guard cannot do without `INFO`, so its dial fails at a proxy that closes the connection.
+        let may_be_proxy = self.server.may_be_proxy() && self.long_guard.is_none();
+        let query = DialQuery::new(has_guard, key, self.topology, may_be_proxy);
+        Some(match &self.eviction {
+            Some(eviction) => query.with_evictions(eviction.query(now)),
+            None => query,
+        })
+    }
+
+    /// Returns whether `WAIT` must count the replicas that `INFO` does not list. Each user of
+    /// Sentinel may list them with `ROLE`.
+    fn may_count_replicas(&self) -> bool {
+        self.settings.follows_replicas && self.topology != Topology::Sentinel
+    }
+
+    /// Notes that a dial has a reply to `INFO`, even if it fails afterwards.
+    pub(crate) const fn on_info_reply(&mut self) {
+        self.server.on_info_reply();
+    }
+
+    /// Returns whether a dial with this result must open further connections, and take the current
+    /// one of the primaries that they lead to.
+    pub(crate) fn must_compare(&self, greeting: &Greeting) -> bool {
+        self.follows_address() && self.failover.must_compare(&self.identity, greeting)
+    }
+
+    /// Decides about the connection of a dial.
+    pub(crate) fn judge_dial(
+        &mut self,
+        now: Instant,
+        dial: EndedDial,
+        greeting: Option<&Greeting>,
+    ) -> DialVerdict {
+        self.failover
+            .judge_dial(now, &self.identity, dial, greeting)
+    }
+
+    /// Takes the failure of a dial that `began` then.
+    pub(crate) fn on_dial_failed(&mut self, now: Instant, began: Instant, cause: &Cause) {
+        self.failover.on_redialled(began);
+        self.restart.on_dial_failed(now, cause);
+    }
+
+    /// Notes a new current connection. `follows_outage` is false if the previous one still works.
+    pub(crate) fn on_dialled(&mut self, follows_outage: bool, connections: &mut ConnectionSet<S>) {
+        self.identity.on_dialled(follows_outage);
+        self.restart.on_dialled(self.server.has_had_replica());
+        self.server.on_dialled();
+        self.pass_on_server_state(connections);
+    }
+}
+
+/// What the server says about itself.
+impl<S> NodeProtections<S> {
+    /// Identifies the server of the connection in use. Returns whether it has replaced the last
+    /// primary, and so may lack releases.
+    pub(crate) fn identify(
+        &mut self,
+        now: Instant,
+        generation: u64,
+        greeting: &Greeting,
+        node: &mut NodeParts<'_, S>,
+    ) -> bool {
+        let found = if self.follows_address() {
+            self.identity.compare(now, greeting)
+        } else {
+            Found::Same
+        };
+        if found != Found::Same {
+            self.failover.on_other_server(generation, found);
+        }
+        match found {
+            // The address may lead to a replica, and then to an old primary.
+            Found::Same | Found::Replica => {}
+            _ => self.identity.forget_primary(),
+        }
+        if found == Found::NewPrimary {
+            node.out.push(Output::Notice(Notice::NewPrimary));
+        }
+
+        if let Some(guard) = &mut self.long_guard {
+            long_guard::on_greeting(guard, now, greeting, node);
+        }
+        self.review.on_run(&greeting.run, &greeting.server);
+        self.review
+            .on_shared_state(node.health.protections().against(Hazard::Failover));
+
+        let change = self.identity.on_greeting(now, greeting);
+        self.on_change(change, node);
+        found == Found::NewPrimary
+    }
+
+    fn on_change(&mut self, change: RunChange, node: &mut NodeParts<'_, S>) {
+        if change == RunChange::Same {
+            return;
+        }
+
+        self.restart.on_change(change);
+        self.review.on_other_server(node);
+        if let Some(eviction) = &mut self.eviction {
+            eviction.forget_count();
+        }
+    }
+
+    /// Takes the reply to a query on the connection of this generation, which was sent at `asked_at`.
+    pub(crate) fn on_query_reply(
+        &mut self,
+        now: Instant,
+        (generation, asked_at): (u64, Instant),
+        reply: QueryReply,
+        node: &mut NodeParts<'_, S>,
+    ) {
+        if reply.server.run.is_some() && node.is_in_use(generation) {
+            let change = self.identity.on_info(asked_at, &reply.server);
+            self.on_change(change, node);
+        }
+        if self.follows_address() {
+            self.watch_primary(now, generation, &reply, node.connections);
+        }
+
+        let is_current = node.connections.is_current(generation);
+        if reply.asked.asks(Topics::INFO | Topics::EVICTION) {
+            self.watch_evictions(now, is_current, &reply.server, node.out);
+        }
+
+        // A retired connection may lead to another server.
+        if !is_current {
+            return;
+        }
+
+        let may_change_queries =
+            reply.server.info != Support::NotAsked || reply.server.wait.refusal().is_some();
+        let shows_replicas = self.review.on_reply(&reply.server);
+        self.server.on_reply(now, reply.server);
+
+        if may_change_queries {
+            self.log_server_state(node);
+            self.pass_on_server_state(node.connections);
+            self.review.report_server(self.server.state(), node);
+        }
+        if shows_replicas {
+            self.report_failover(node);
+        }
+    }
+
+    /// Reports the protection that follows from the replicas of the current connection.
+    #[inline]
+    pub(crate) fn report_failover(&mut self, node: &mut NodeParts<'_, S>) {
+        self.review.report_failover(self.server.state(), node);
+    }
+
+    fn watch_primary(
+        &mut self,
+        now: Instant,
+        generation: u64,
+        reply: &QueryReply,
+        connections: &mut ConnectionSet<S>,
+    ) {
+        if let Some(ids) = &reply.server.replication_ids
+            && connections.is_current(generation)
+        {
+            self.failover.on_ids(&self.identity, ids);
+            self.identity.on_primary(now, generation, ids);
+        }
+        if reply.confirming() > 0 {
+            self.failover.on_confirmed();
+        }
+        let Some(list) = &reply.server.replication else {
+            return;
+        };
+
+        let connection = connections.get_mut(generation);
+        let is_confirming = connection.is_some_and(|it| it.is_confirming());
+        self.failover
+            .on_list(now, &self.identity, list, is_confirming);
+
+        // The writes in front of this query are judged next.
+        if self.failover.is_paused() {
+            connections.set_hold(self.failover.hold());
+        }
+    }
+
+    #[inline]
+    fn watch_evictions(
+        &mut self,
+        now: Instant,
+        is_current: bool,
+        reply: &ServerState,
+        out: &mut Outbox<S>,
+    ) {
+        let Some(eviction) = &mut self.eviction else {
+            return;
+        };
+        if !is_current {
+            return eviction.on_late_count(now, reply.evicted_keys.unwrap_or(0));
+        }
+
+        let Some(has_grown) = eviction.on_reply(now, reply) else {
+            return;
+        };
+        self.watches.on_count(now, has_grown);
+
+        // The calls that wait for the end of the evictions fail at their next attempt.
+        if has_grown {
+            self.wake_paused_calls(out);
+        }
+    }
+
+    /// Tells the connections what they may ask the server, and whether it can evict keys.
+    fn pass_on_server_state(&self, connections: &mut ConnectionSet<S>) {
+        let info_from = if self.needs_info() {
+            self.server.info_from()
+        } else {
+            None
+        };
+        connections.set_queries(info_from, self.server.wait_from(), self.can_evict());
+    }
+
+    fn log_server_state(&self, node: &mut NodeParts<'_, S>) {
+        if self.needs_info()
+            && let Some(cause) = self.server.state().info.refusal()
+        {
+            node.log_once(LoggedOnce::NoInfo, || Notice::NoInfo(cause.clone()));
+        }
+
+        if let Some(memory) = self.evictable_memory() {
+            let notice = || Notice::CanEvict(memory.policy.clone());
+            node.log_once(LoggedOnce::CanEvict, notice);
+        }
+    }
+
+    /// Takes the marks that the queries of a dial have read on the connection in use, after their
+    /// other replies.
+    pub(crate) fn on_marks(
+        &mut self,
+        now: Instant,
+        asked_at: Instant,
+        run: RunReply,
+        has_eviction_mark: bool,
+        node: &mut NodeParts<'_, S>,
+    ) {
+        if let Some(eviction) = &mut self.eviction {
+            eviction.on_greeting(asked_at, has_eviction_mark);
+        }
+        if !self.restart.is_on() {
+            return;
+        }
+
+        if self.restart.on_run(now, asked_at, run, node.out) != RunChange::Same {
+            self.watches.on_restart(now, node.out);
+        }
+        if let Some(connection) = node.connections.current_mut() {
+            connection.set_mark(self.restart.mark().cloned());
+        }
+
+        self.wake_for_key_check(node.out);
+        self.plan_query(now, node);
+    }
+
+    /// Takes whether the server of the connection in use has the mark of the restart guard.
+    pub(crate) fn on_mark(&mut self, now: Instant, is_marked: bool, node: &mut NodeParts<'_, S>) {
+        if is_marked {
+            self.restart.on_marked(node.out);
+        }
+        self.plan_query(now, node);
+    }
+
+    /// Notes a reply on the current connection, to a command that was sent at `sent_at`.
+    #[inline]
+    pub(crate) fn on_served(&mut self, generation: u64, sent_at: Instant) {
+        self.identity.on_served(generation, sent_at);
+        self.restart.on_reply(sent_at);
+    }
+
+    /// Notes that the server of this connection has refused a write as a replica.
+    pub(crate) fn on_replica(&mut self, generation: u64) {
+        self.identity.on_replica(generation);
+    }
+}
+
+/// Requests and their replies.
+impl<S> NodeProtections<S> {
+    /// Returns a request, unless it is a restore that cannot get its proof. That is refused unsent.
+    #[inline]
+    pub(crate) fn admit(
+        &mut self,
+        now: Instant,
+        entry: Entry<S>,
+        out: &mut Outbox<S>,
+    ) -> Option<Entry<S>> {
+        if entry.request.is_restore() && !self.restart.may_restore(now) {
+            self.restart.refuse_restore(entry, out);
+            return None;
+        }
+        Some(entry)
+    }
+
+    /// Returns whether [`refusal`](Self::refusal) or [`query_before`](Self::query_before) may have
+    /// a result at a primary.
+    #[inline]
+    pub(crate) fn may_refuse(&self) -> bool {
+        let has_pause = self.restart.may_refuse() || self.failover.is_paused();
+        has_pause || self.long_guard.is_some() || self.can_evict()
+    }
+
+    /// Returns why a request must not be written. Each request passes this check.
+    pub(crate) fn refusal(
+        &self,
+        now: Instant,
+        role: ServerRole,
+        request: &Request,
+    ) -> Option<Fault> {
+        match role {
+            ServerRole::Replica if role::is_refused(request) => {
+                return Some(Fault::NotExecuted(role::refusal(self.server.state())));
+            }
+            ServerRole::WasReplica if role::is_refused(request) => return None,
+            _ => {}
+        }
+        if let Some(guard) = &self.long_guard
+            && let Err(fault) = request.check(guard, now)
+        {
+            return Some(fault);
+        }
+
+        let evicting = || {
+            let eviction = self.eviction.as_ref().filter(|it| it.is_recent(now))?;
+            eviction.refusal(now, self.server.state(), request)
+        };
+        let cause = self.restart.refusal(request);
+        let cause = cause.or_else(|| self.failover.refusal(request));
+        cause.or_else(evicting).map(Fault::NotExecuted)
+    }
+
+    /// Returns what the server must be asked before this request is written or refused.
+    pub(crate) fn query_before(
+        &self,
+        now: Instant,
+        role: ServerRole,
+        request: &Request,
+    ) -> Option<Topics> {
+        let server = self.server.state();
+        if role != ServerRole::Primary && role::is_refused(request) {
+            return Some(role::query(server));
+        }
+        self.eviction.as_ref()?.query_before(now, server, request)
+    }
+
+    /// Returns whether a write on this connection may not count, even if no replica is to confirm it.
+    #[inline]
+    pub(crate) fn may_reject(&self, generation: u64) -> bool {
+        self.failover.is_paused() || self.failover.is_replaced(generation) || self.can_evict()
+    }
+
+    /// Turns the yes to a write into a fault if it does not count.
+    pub(crate) fn judge(
+        &self,
+        generation: u64,
+        written_at: Instant,
+        mut ended: EndedTry<S>,
+    ) -> EndedTry<S> {
+        if let Some(eviction) = &self.eviction {
+            ended = eviction.judge(written_at, self.server.state(), ended);
+        }
+        self.failover.judge(generation, ended)
+    }
+
+    /// Turns the reply to a restore into a no unless it has proof. `is_marked` was read behind it.
+    pub(crate) fn judge_restore(
+        &mut self,
+        now: Instant,
+        ended: EndedTry<S>,
+        is_marked: bool,
+    ) -> EndedTry<S> {
+        self.restart.judge_restore(now, ended, is_marked)
+    }
+
+    /// Returns whether a lease needs this reply at once, without the evidence of sentinels.
+    pub(crate) fn is_urgent(&self, now: Instant, ended: &EndedTry<S>) -> bool {
+        self.restart.is_urgent_refusal(now, ended)
+    }
+
+    /// Notes the end of a release that the primary has replied to.
+    #[inline]
+    pub(crate) fn on_released(&mut self, now: Instant, out: &mut Outbox<S>) {
+        if let Some(check_at) = self.failover.on_release(now) {
+            out.wake_at(check_at);
+        }
+    }
+
+    /// Does what is due in the detection of a failover.
+    pub(crate) fn handle_timeout(&mut self, now: Instant, connections: &mut ConnectionSet<S>) {
+        self.failover.expire_pause(now);
+
+        if self.failover.take_check(now)
+            && let Some(connection) = connections.current_mut()
+        {
+            connection.plan_query(Topics::REPLICATION);
+        }
+    }
+}
+
+/// The pause, and the requests that are parked.
+impl<S> NodeProtections<S> {
+    /// Keeps the watch of a lease, or a call that waits until the server grants leases.
+    #[cold]
+    pub(crate) fn park(&mut self, now: Instant, entry: Entry<S>, node: &mut NodeParts<'_, S>) {
+        if entry.request.kind == RequestKind::RestartWatch {
+            self.watches.park(entry, node.out);
+            return self.wake_for_key_check(node.out);
+        }
+
+        // Without a connection, nothing would end the pause.
+        if !self.is_paused() || node.connections.current().is_none() {
+            return node.out.deliver(entry.end_try(Ok(Reply::Ok)));
+        }
+
+        // After a restart, the queries are under way. After an eviction, the first call begins them.
+        let begins_queries = self.paused_calls.is_empty() && !self.restart.may_refuse();
+        self.paused_calls.insert(entry.id, entry);
+        if begins_queries {
+            self.plan_query(now, node);
+        }
+    }
+
+    /// Returns the sink of a parked request that its caller does not wait for any more.
+    pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
+        let watch = self.watches.cancel(id);
+        watch.or_else(|| self.paused_calls.remove(&id)?.sink)
+    }
+
+    /// Returns whether grants wait: after a restart, a promotion, an eviction or a lost replica.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.restart.is_guarded() || self.eviction_wait().is_some() || self.failover.is_paused()
+    }
+
+    fn eviction_wait(&self) -> Option<Instant> {
+        self.eviction.as_ref()?.wait_until(self.server.state())
+    }
+
+    /// Lets the calls go on that wait for the end of the pause.
+    pub(crate) fn wake_paused_calls(&mut self, out: &mut Outbox<S>) {
+        for call in mem::take(&mut self.paused_calls).into_values() {
+            out.deliver(call.end_try(Ok(Reply::Ok)));
+        }
+    }
+
+    /// Asks for the next query on the current connection, or lets the calls go on that wait for it.
+    pub(crate) fn plan_query(&mut self, now: Instant, node: &mut NodeParts<'_, S>) {
+        if !self.is_paused() {
+            self.wake_paused_calls(node.out);
+        }
+
+        let query = self.restart.next_query(now);
+        let query = query.or_else(|| self.next_info(now).map(GuardQuery::Run));
+        if let Some(query) = query
+            && let Some(connection) = node.connections.current()
+        {
+            let output = Output::QueryGuard(connection.generation(), query);
+            node.out.push(output);
+        }
+    }
+
+    /// Returns when to repeat the queries of the dial: while calls wait after an eviction, and while
+    /// a long guard lacks the age of the server.
+    fn next_info(&self, now: Instant) -> Option<Instant> {
+        if let Some(until) = self.eviction_wait()
+            && !self.paused_calls.is_empty()
+        {
+            return Some(until.min(now.saturating_add(QUERY_INTERVAL)));
+        }
+        long_guard::next_query(self.long_guard.as_ref()?, now)
+    }
+}
+
+/// Key checks.
+impl<S> NodeProtections<S> {
+    /// Returns whether held leases must reach the server soon after a restart.
+    pub(crate) fn has_watches(&self) -> bool {
+        !self.watches.is_empty() && self.restart.is_supported()
+    }
+
+    pub(crate) fn next_key_check(&self) -> Option<Instant> {
+        self.has_watches().then(|| self.watches.next_check())
+    }
+
+    /// Returns when the last key check was sent.
+    pub(crate) const fn key_checked_at(&self) -> Instant {
+        self.watches.checked_at()
+    }
+
+    fn wake_for_key_check(&self, out: &mut Outbox<S>) {
+        if let Some(at) = self.next_key_check() {
+            out.wake_at(at);
+        }
+    }
+
+    /// Returns the next key check, which is due.
+    pub(crate) fn take_key_check(&mut self, now: Instant, out: &mut Outbox<S>) -> Option<Request> {
+        let check = self.watches.take_check(now)?;
+        self.wake_for_key_check(out);
+        Some(check)
+    }
+
+    /// Returns the further key checks that are sent once the earlier ones have their replies.
+    pub(crate) fn take_further_key_checks(&mut self, now: Instant) -> Vec<Request> {
+        self.watches.take_further_checks(now)
+    }
+
+    /// Takes the reply to a key check. During the restart guard, keys are missing until they are
+    /// restored. A server that was loading may reply before the next query has shown its restart.
+    #[cold]
+    pub(crate) fn on_key_checked(
+        &mut self,
+        watch: RequestId,
+        check: &EndedTry<S>,
+        out: &mut Outbox<S>,
+    ) {
+        if !self.restart.may_refuse() {
+            self.watches.on_check_reply(watch, check, out);
+        }
+    }
+}
