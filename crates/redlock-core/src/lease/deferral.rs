@@ -40,12 +40,19 @@ impl LeaseMachine {
         });
     }
 
-    /// Returns whether the commands under way are those of an extension, and not of a renewal.
+    /// Returns whether the commands under way promise more than a renewal: those of a hand-over, or
+    /// of an extension beyond the ttl of the settings.
     #[doc(hidden)]
     #[inline]
     #[must_use]
-    pub fn is_extending(&self) -> bool {
-        self.round.live && self.round.operation == Operation::Extend
+    pub fn exceeds_renewal(&self) -> bool {
+        let Phase::Held(held) = &self.phase else {
+            return false;
+        };
+
+        let is_extending = self.round.live && self.round.operation == Operation::Extend;
+        let is_longer = held.requested_ttl > self.spec.config().ttl();
+        is_extending && (is_longer || held.prepares_hand_over)
     }
 
     /// Returns for how long the extension that has prepared a hand-over has waited for replicas.

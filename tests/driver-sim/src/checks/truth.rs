@@ -2,7 +2,7 @@
 
 use redlock_core::{
     CauseKind, Error, LossReason, NotAcquired, NotAcquiredReason, Obstacle, Operation, Outcome,
-    QuorumError, Renewal, Token,
+    Problem, QuorumError, Renewal, Token,
 };
 
 use super::call::{Call, LockKind, Mode, overlap};
@@ -172,8 +172,14 @@ impl State {
                     } else {
                         &self.servers[node..=node]
                     };
-                    servers.iter().any(Server::may_have_guard)
-                        && self.is_disturbed(client, node, since)
+                    let is_disturbed = self.is_disturbed(client, node, since);
+
+                    // A call with a limit ends within the pause after a lost replica.
+                    if fault.cause().problem() == Problem::LostReplica {
+                        is_disturbed || is_unconfirmed
+                    } else {
+                        is_disturbed && servers.iter().any(Server::may_have_guard)
+                    }
                 }
                 CauseKind::NotReplicated => {
                     self.count(Situation::NotReplicated.name());

@@ -366,6 +366,7 @@ impl<R: Runtime> Lock<R> {
         let call = pin!(across_restart_guard(
             locks,
             AcquireMode::Once,
+            limit,
             |error| error,
             acquire
         ));
@@ -500,6 +501,7 @@ impl<R: Runtime> Lock<R> {
         let call = pin!(across_restart_guard(
             locks,
             AcquireMode::Once,
+            None,
             |error| error,
             take_over
         ));
@@ -596,7 +598,8 @@ impl<R: Runtime> Lock<R> {
                 .acquire(spec, mode, mode.limit(), None, logged)
                 .await
         };
-        across_restart_guard(slice::from_ref(self), mode, |error| error, acquire)
+        let locks = slice::from_ref(self);
+        across_restart_guard(locks, mode, mode.limit(), |error| error, acquire)
     }
 
     fn rebuild_spec(mut self) -> Self {

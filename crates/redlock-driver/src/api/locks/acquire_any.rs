@@ -23,6 +23,7 @@ use redlock_core::{Config, ConfigError, Error, Instant, NotAcquired, NotAcquired
 
 use crate::api::lease::Lease;
 use crate::api::lock::Lock;
+use crate::api::lock::guard_retry::waited_in_vain;
 use crate::lease::LoggedCauses;
 use crate::runtime::{Runtime, timeout};
 use crate::wait::{
@@ -402,15 +403,6 @@ const fn max_concurrent_attempts(failed: usize, is_past_deadline: bool) -> usize
 /// Whether the other resources would fail alike, because they have the same nodes.
 fn is_common<R: Runtime>(lock: &Lock<R>, failure: &NotAcquired) -> bool {
     failure.is_unreachable() && !lock.is_on_cluster()
-}
-
-/// Turns the failure of one attempt into that of a wait.
-fn waited_in_vain(mut failure: NotAcquired) -> NotAcquired {
-    let seen = failure.quorum.obstacle();
-    if failure.reason == seen.into() {
-        failure.reason = NotAcquiredReason::WaitedInVain { seen };
-    }
-    failure
 }
 
 /// The failure to report if no resource was acquired: the first that is not because another client

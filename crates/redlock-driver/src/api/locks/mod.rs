@@ -177,6 +177,7 @@ impl<R: Runtime> Locks<R> {
             let acquired = across_restart_guard(
                 &self.parts,
                 mode,
+                is_limit.then_some(max_wait),
                 |failed: &mut PartError| &mut failed.error,
                 acquire,
             )

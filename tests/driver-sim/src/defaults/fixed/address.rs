@@ -220,6 +220,48 @@ fn death_of_the_only_replica_pauses_calls_once() {
 }
 
 #[test]
+fn limit_of_a_call_ends_its_wait_after_the_death_of_the_only_replica() {
+    play_cases([()], scenario, async |world, ()| {
+        let running = Process::running(&world).await;
+        let lock = running.manager.lock("{a}own");
+        world
+            .state()
+            .disturb_replica(0, ReplicaState::Gone, 3_600_000);
+
+        let mut failures = 0;
+        loop {
+            let begun = world.now();
+            let lease = lock.acquire_within(duration(300)).await;
+            require(&world, "deadline", world.now() <= begun + 300 + PROMPT);
+
+            if lease.is_ok() {
+                break;
+            }
+            failures += 1;
+            require(&world, "progress", failures <= LONGEST_CALL / 300);
+        }
+        require(&world, "exclusion", failures > 0);
+    });
+}
+
+#[test]
+fn lease_that_is_extended_by_hand_outlasts_the_death_of_the_only_replica() {
+    play_cases([()], scenario, async |world, ()| {
+        let ttl = duration(3_000);
+        let lock = lock(&world, 0).ttl(ttl).auto_renew(Renewal::Off);
+        let lease = lock.acquire().await.unwrap();
+        world
+            .state()
+            .disturb_replica(0, ReplicaState::Gone, 3_600_000);
+
+        for _ in 0..10 {
+            pause(1_000).await;
+            require_ok(&world, lease.extend(ttl).await);
+        }
+    });
+}
+
+#[test]
 fn new_process_does_not_wait_at_a_primary_whose_replica_is_dead() {
     play_cases([()], scenario, async |world, ()| {
         world

@@ -32,7 +32,7 @@ fn after_guard(fields: &str) -> Node {
 
 fn requested_extension() -> Request {
     Request {
-        is_requested_extension: true,
+        exceeds_renewal: true,
         ..extend(2, 0)
     }
 }
