@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use redlock_core::{
-    Command, CommandExtras, Instant, MemoryNode, MemoryScript, Pttl, Reply, RestartGuard, RunInfo,
-    RunReport, Token,
+    Command, CommandExtras, Instant, MemoryNode, MemoryScript, Pttl, Reply, RestartGuard,
+    RunChange, RunInfo, RunReport, Token,
 };
 
 use super::setup::{instant, ticks};
@@ -56,10 +56,9 @@ impl Server {
         self.is_marked = false;
 
         let report = self.report(now);
-        let follows_outage = true;
         self.rival_guard = RestartGuard::default();
         self.rival_guard
-            .observe(instant(now), &report, follows_outage);
+            .observe(instant(now), &report, RunChange::default());
     }
 
     /// Returns what a new connection learns. The uptime has whole seconds, as that of Redis.
