@@ -43,12 +43,12 @@ fn missing_key_causes_one_sweep_that_ends_no_other_watch() {
 }
 
 #[test]
-fn lease_that_makes_its_watch_after_the_sweep_is_told_at_the_next_probe() {
+fn lease_that_makes_its_watch_after_the_sweep_is_told_at_the_next_check() {
     let (mut node, watches) = holder("", 10);
     let late_watch = node.watch(&["young"]);
-    node.server.missing = ["0", "young"].map(str::to_owned).into();
+    node.server.missing = ["1", "young"].map(str::to_owned).into();
     node.pass(510);
-    assert_eq!(told(&node, &watches), [0]);
+    assert_eq!(told(&node, &watches), [1]);
 
     let young = node.send(late_watch);
     node.pass(510);
