@@ -18,10 +18,13 @@ use crate::world::runtime::{Simulated, manager};
 /// The leases that the processes of a run hold.
 #[derive(Clone)]
 pub(super) struct Leases {
-    held: Arc<Mutex<Vec<(usize, Weak<Lease<Simulated>>)>>>,
+    held: Arc<Mutex<Vec<HeldLease>>>,
     has_ended: Arc<AtomicBool>,
     may_overlap: bool,
 }
+
+/// A lease, with the number of its client.
+type HeldLease = (usize, Weak<Lease<Simulated>>);
 
 /// The manager of a client, and its queue.
 #[derive(Clone)]
