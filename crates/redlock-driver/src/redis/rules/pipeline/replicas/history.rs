@@ -560,7 +560,7 @@ const PATIENCE_BESIDE_PROMPT: Duration = Duration::from_secs(1);
 
 /// A replica that has just joined is at the offset 0 too. Its primary sends it no write before its
 /// first acknowledgement, which comes within a second.
-const LOADING_PATIENCE: Duration = Duration::from_millis(1_300);
+const LOADING_PATIENCE: Duration = Duration::from_millis(1_200);
 
 /// A replica that works acknowledges each second.
 const MISSED_ACK: Duration = Duration::from_secs(2);

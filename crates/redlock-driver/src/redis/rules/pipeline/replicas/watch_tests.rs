@@ -183,9 +183,9 @@ fn replica_that_loads_is_ruled_out_once_it_could_have_joined_in_each_deployment(
 
         connection.write(10_000, Reply::Int(0), loading(), supervisor);
         assert!(!connection.counts());
-        connection.write(11_200, Reply::Int(0), loading(), supervisor);
+        connection.write(11_100, Reply::Int(0), loading(), supervisor);
         assert!(!connection.counts());
-        connection.write(11_300, Reply::Int(0), loading(), supervisor);
+        connection.write(11_200, Reply::Int(0), loading(), supervisor);
         assert!(connection.counts());
     }
 }
