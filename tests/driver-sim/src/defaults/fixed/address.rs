@@ -245,6 +245,25 @@ fn limit_of_a_call_ends_its_wait_after_the_death_of_the_only_replica() {
 }
 
 #[test]
+fn limit_of_a_claim_ends_its_wait_after_the_death_of_the_only_replica() {
+    play_cases([()], scenario, async |world, ()| {
+        let running = Process::running(&world).await;
+        require_ok(&world, running.queue.add("item", "").await);
+        world
+            .state()
+            .disturb_replica(0, ReplicaState::Gone, 3_600_000);
+
+        let begun = world.now();
+        let early = running.queue.claim_within(duration(500)).await;
+        require(&world, "exclusion", early.is_err());
+        require(&world, "deadline", world.now() <= begun + 500 + PROMPT);
+
+        let late = running.queue.claim_within(duration(LONGEST_CALL)).await;
+        require(&world, "progress", late.is_ok_and(|claim| claim.is_some()));
+    });
+}
+
+#[test]
 fn lease_that_is_extended_by_hand_outlasts_the_death_of_the_only_replica() {
     play_cases([()], scenario, async |world, ()| {
         let ttl = duration(3_000);
