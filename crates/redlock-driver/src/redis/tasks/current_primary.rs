@@ -17,11 +17,15 @@ pub(super) async fn find_new_primary<R: Connect>(
     deadline: Instant,
 ) -> Option<R::Connection> {
     let query = |attempt| async move {
-        let connected = host.connect(runtime, &attempt, Purpose::Requests).await;
-        let connection = connected.ok()?;
+        for _ in 0..TRIES {
+            let connected = host.connect(runtime, &attempt, Purpose::Requests).await;
+            let connection = connected.ok()?;
 
-        let server = query_info(&connection).await.ok()?;
-        Some((connection, server.replication_ids?))
+            if let Ok(server) = query_info(&connection).await {
+                return Some((connection, server.replication_ids?));
+            }
+        }
+        None
     };
     let primaries = query_at_once(runtime, host, FURTHER_CONNECTIONS, deadline, query).await;
 
@@ -44,5 +48,9 @@ pub(super) fn time_limit(took: Duration) -> Duration {
 /// A load balancer that takes its servers in turn leads these to three of them. With seven, jobs
 /// that start together exceed a `maxclients` of 100.
 const FURTHER_CONNECTIONS: usize = 3;
+
+/// A connection that breaks is opened once more, because it may have been the only one to the new
+/// primary.
+const TRIES: usize = 2;
 
 const MIN_TIME: Duration = Duration::from_millis(250);
