@@ -134,7 +134,10 @@ impl State {
     fn send(&mut self, link: usize, words: Vec<String>) {
         // Only the connection of a write can ask for its confirmation.
         let is_poll = matches!(&*words[0], "WAIT" | "INFO" | "ROLE");
-        if !is_poll || self.now >= self.unconfirmed_until {
+        let is_confirmation = is_poll && self.now < self.unconfirmed_until;
+
+        // The list of replicas that follows a release is no request, and begins no dial.
+        if !is_confirmation && words != ["INFO", "replication"] {
             self.check_age(link);
         }
 
