@@ -156,9 +156,9 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
         )
     }
 
-    fn probe(&self) -> ClaimCall {
+    fn key_check(&self) -> ClaimCall {
         let is_urgent = false;
-        ClaimCall::new(&scripts::PROBE, &[&self.keys.items], &[], is_urgent)
+        ClaimCall::new(&scripts::KEY_CHECK, &[&self.keys.items], &[], is_urgent)
     }
 
     /// Returns the call that completes the item of a token, or gives it back. Returns `None` if the

@@ -145,10 +145,11 @@ pub(crate) static PROLONG: LuaScript = script!(Prolong, "lua/prolong.lua");
 
 /// Replies 1, or 0 if the token has no item. A worker sends it twice a second, so it lacks
 /// `common.lua`.
-pub(crate) static PROBE: LuaScript =
-    LuaScript::new(QueueScript::Probe, include_str!("lua/probe.lua"), |call| {
-        model::execute(QueueScript::Probe, call)
-    });
+pub(crate) static KEY_CHECK: LuaScript = LuaScript::new(
+    QueueScript::KeyCheck,
+    include_str!("lua/key_check.lua"),
+    |call| model::execute(QueueScript::KeyCheck, call),
+);
 
 /// Deletes the item of a claim, and replies 1, or 0 if the token has no item. An item that was
 /// updated meanwhile goes to the end of the queue.
@@ -218,7 +219,7 @@ pub static SCRIPTS: [&LuaScript; 14] = [
     &UPDATE,
     &CLAIM,
     &PROLONG,
-    &PROBE,
+    &KEY_CHECK,
     &COMPLETE,
     &GIVE_BACK,
     &BACKLOG,

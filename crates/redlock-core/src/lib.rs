@@ -115,6 +115,8 @@ pub use error::{
 #[doc(hidden)]
 pub use holder::{HolderInfo, KeyReading, StoredValue, Verdict};
 pub use id::{CommandId, NodeId};
+#[doc(hidden)]
+pub use lease::NodePause;
 pub use lease::{Event, LeaseMachine, LeaseState, MachineStats, Output, Patience, TimerKind};
 pub use memory::{MemoryNode, Pttl};
 #[doc(hidden)]

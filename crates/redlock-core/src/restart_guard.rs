@@ -205,7 +205,7 @@ const MAX_GUARDED_AGE: Duration = Duration::from_secs(300);
 const PROOF_TIME: Duration = Duration::from_secs(3);
 
 /// For how long a run may have served after its last reply, if keys of other holders are replaced.
-/// That leaves time for a probe and a dial on a busy runtime.
+/// That leaves time for a key check and a dial on a busy runtime.
 const MAX_UNSEEN: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

@@ -148,6 +148,15 @@ impl Settlement {
         self.request_missing(usize::MAX, now.min(self.end))
     }
 
+    /// Takes the first step again, after the caller has given up all parts. For `redlock-driver`, and
+    /// not part of the API.
+    #[doc(hidden)]
+    pub fn restart(&mut self, now: Instant) {
+        self.parts.fill(Part::Missing);
+        self.requested = 0;
+        let _ = self.start(now);
+    }
+
     /// Starts with step 2, for a client that knows of contention. Not part of the API.
     #[doc(hidden)]
     pub fn start_in_order(&mut self) -> SettlementStep {

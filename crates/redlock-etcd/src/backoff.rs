@@ -2,7 +2,7 @@
 //!
 //! A command that times out has cost the cluster more than one that succeeds, and its caller tries
 //! again. With many clients, that alone keeps the cluster late. So after a timeout, one read at a
-//! time measures the latency: the *probe*. A command is sent only if it has time enough for that
+//! time measures the latency: the *ping*. A command is sent only if it has time enough for that
 //! latency. Releases do not wait, nor does an extension unless its lease has one in flight.
 
 use std::sync::Arc;
@@ -24,10 +24,10 @@ pub(crate) struct Backoff {
 
 #[derive(Clone, Copy, Default)]
 struct Late {
-    /// How long the last probe took, if one has had a reply since the timeout.
+    /// How long the last ping took, if one has had a reply since the timeout.
     latency: Option<Duration>,
-    /// When a waiting command may send the next probe.
-    probe_at: Instant,
+    /// When a waiting command may send the next ping.
+    ping_at: Instant,
 }
 
 impl Backoff {
@@ -57,7 +57,7 @@ impl Backoff {
         result
     }
 
-    /// Lets further commands wait for a new probe.
+    /// Lets further commands wait for a new ping.
     pub(crate) fn on_timeout(&self) {
         self.late
             .send_modify(|late| late.get_or_insert_default().latency = None);
@@ -80,18 +80,18 @@ impl Backoff {
                 return Ok(());
             }
 
-            self.probe_if_due(key, timeout);
-            let wake_at = late.probe_at.min(end);
+            self.ping_if_due(key, timeout);
+            let wake_at = late.ping_at.min(end);
             self.cluster.until(wake_at, changes.changed()).await;
         }
     }
 
-    /// Starts a probe in a task, because the command that needs it may have little time left.
-    fn probe_if_due(&self, key: &str, timeout: Duration) {
+    /// Starts a ping in a task, because the command that needs it may have little time left.
+    fn ping_if_due(&self, key: &str, timeout: Duration) {
         let start = self.now();
         let is_due = self.late.send_if_modified(|late| match late {
-            Some(late) if late.probe_at <= start => {
-                late.probe_at = start.saturating_add(timeout.min(MAX_PROBE_WAIT));
+            Some(late) if late.ping_at <= start => {
+                late.ping_at = start.saturating_add(timeout.min(MAX_PING_WAIT));
                 true
             }
             _ => false,
@@ -109,7 +109,7 @@ impl Backoff {
                 .call(&read, start.saturating_add(timeout))
                 .await
             {
-                Ok(_) => this.on_probe_reply(start),
+                Ok(_) => this.on_ping_reply(start),
                 Err(error) if error.is_silence() => {}
                 // The commands are sent, so that their callers learn of this cause.
                 Err(_) => _ = this.late.send_replace(None),
@@ -117,17 +117,17 @@ impl Backoff {
         });
     }
 
-    fn on_probe_reply(&self, sent_at: Instant) {
+    fn on_ping_reply(&self, sent_at: Instant) {
         let now = self.now();
         let latency = now.saturating_since(sent_at);
 
         self.late.send_modify(|late| {
             let Some(late) = late else { return };
 
-            // One slow probe may have waited for an election, so the pause follows the faster of
+            // One slow ping may have waited for an election, so the pause follows the faster of
             // the last two.
             let previous = late.latency.replace(latency).unwrap_or_default();
-            late.probe_at = now.saturating_add(jittered(2 * latency.min(previous)));
+            late.ping_at = now.saturating_add(jittered(2 * latency.min(previous)));
         });
     }
 
@@ -136,5 +136,5 @@ impl Backoff {
     }
 }
 
-/// How long a probe without a reply keeps the next one back. It may be on a dead connection.
-const MAX_PROBE_WAIT: Duration = Duration::from_secs(2);
+/// How long a ping without a reply keeps the next one back. It may be on a dead connection.
+const MAX_PING_WAIT: Duration = Duration::from_secs(2);

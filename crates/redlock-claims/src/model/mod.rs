@@ -58,7 +58,7 @@ fn run(
         (QueueScript::Prolong, [token, ttl]) => {
             queue.prolong(step, token, number(ttl)?).map(one_or_zero)
         }
-        (QueueScript::Probe, [token]) => Ok(one_or_zero(queue.is_claimed_by(token))),
+        (QueueScript::KeyCheck, [token]) => Ok(one_or_zero(queue.is_claimed_by(token))),
         (QueueScript::Complete, [token]) => queue.complete(step, token).map(one_or_zero),
         (QueueScript::Complete, tokens) if tokens.len() > 1 => {
             let mut replies = Vec::new();

@@ -7,7 +7,6 @@ use tokio::time::Instant;
 
 use super::process::interrupt::Interrupt;
 use super::process::signals::{REPEAT_WINDOW, Signal, Signals};
-use super::slow_nodes;
 use super::wanted::Wanted;
 use crate::args::WaitLimit;
 use crate::exit::{Code, Failure};
@@ -33,7 +32,7 @@ pub(super) async fn wait_for_lease(
 ) -> WaitResult {
     let acquire = async {
         match limit {
-            WaitLimit::Once => slow_nodes::acquire(lock, retry_time).await,
+            WaitLimit::Once => lock.acquire_once(retry_time).await,
             WaitLimit::For(duration) => lock.acquire_within(duration).await,
             WaitLimit::Forever => lock.acquire_within(Duration::MAX).await,
         }

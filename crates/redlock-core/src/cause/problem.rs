@@ -98,13 +98,13 @@ problems! {
     UnknownRead,
     /// The server does not know another command.
     UnknownCommand ["unknown command"],
-    /// The server may lack keys. A call waits for the end of the restart guard, and begins again.
+    /// The server may lack keys. A call waits for the end of the restart guard.
     Starting => "the server has just started or been promoted",
     /// The server has evicted keys at an unknown time. A call waits as for the restart guard.
     RecentEviction => "the server may have just evicted keys",
     /// The replica of the primary may have been promoted. A call waits as for the restart guard.
     LostReplica => "the primary has lost its replica, which may have been promoted",
-    /// The queries of a dial have used up the time of a call, which begins again.
+    /// The queries of a dial have used up the time of an attempt, which is made again.
     SlowDial => "still connecting",
     /// The restart guard does not know when the server was started.
     UnknownAge,
@@ -162,13 +162,18 @@ impl Problem {
         cause.with_problem(self)
     }
 
-    /// Whether a call that fails for this begins again, once its node takes acquires.
+    /// Whether the node grants nothing for a short time.
     #[must_use]
-    pub const fn begins_call_again(self) -> bool {
+    pub const fn is_pause(self) -> bool {
         matches!(
             self,
-            Self::Starting | Self::RecentEviction | Self::LostReplica | Self::SlowDial
+            Self::Starting | Self::RecentEviction | Self::LostReplica
         )
+    }
+
+    /// Whether an attempt that fails for this does not count.
+    pub(crate) const fn lets_call_wait(self) -> bool {
+        self.is_pause() || matches!(self, Self::SlowDial)
     }
 
     /// Whether the user lacks an ACL permission.

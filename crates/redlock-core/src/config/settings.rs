@@ -261,6 +261,19 @@ impl Config {
         }
     }
 
+    /// Returns the timeout for an attempt and its lease, after one that has timed out. For our own
+    /// crates, and not part of the API.
+    ///
+    /// A new process knows nothing of a backlog. If hundreds gave up each attempt just as early, none
+    /// would succeed, and their attempts would keep the server late.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn timeout_after_stall(&self, time_left: Duration) -> Duration {
+        // The connection may be dead, so half of the time stays for further attempts.
+        let longest = (self.ttl().as_duration() / 5).min(time_left / 2);
+        longest.max(self.operation_timeout())
+    }
+
     /// Checks a ttl: at least 1 ms must be left after the drift, and the key must not live longer
     /// than the restart guard.
     ///

@@ -3,8 +3,6 @@
 mod holder;
 mod quorum;
 
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 use core::fmt;
 
 use thiserror::Error;
@@ -90,11 +88,6 @@ pub enum Error {
     /// Too few nodes replied to tell who holds a resource.
     #[error(transparent)]
     HolderUnknown(#[from] HolderUnknown),
-    /// An acquire of this resource needs a server that has just started. The driver waits and begins
-    /// again, so no user gets this. Not part of the API.
-    #[doc(hidden)]
-    #[error("{1}")]
-    Starting(Arc<str>, Box<NotAcquired>),
 }
 
 impl Error {
@@ -160,14 +153,6 @@ pub struct NotAcquired {
 }
 
 impl NotAcquired {
-    /// Whether the acquire has ended early, because it needs servers that have just started. For our
-    /// own crates, and not part of the API.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn awaits_restart_guard(&self) -> bool {
-        self.reason != NotAcquiredReason::Cancelled && self.quorum.awaits_restart_guard()
-    }
-
     /// Whether another client has the resource, by the last replies of the nodes. This is the usual
     /// result of contention.
     ///

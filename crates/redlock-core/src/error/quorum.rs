@@ -147,24 +147,19 @@ impl QuorumError {
         }
     }
 
-    /// Whether a quorum needs nodes that have just started, and can be had with them.
-    pub(crate) fn awaits_restart_guard(&self) -> bool {
-        let mut starting = 0;
-        let mut refusing = 0;
-        let mut usable = 0;
+    /// Whether a quorum needs nodes that let a call wait, and can be had with them.
+    pub(crate) fn needs_waiting_nodes(&self) -> bool {
+        let mut waiting = 0;
+        let mut others = 0;
         for report in &self.nodes {
             match &report.outcome {
-                Outcome::Fault(fault) if fault.cause().problem().begins_call_again() => {
-                    starting += 1;
-                }
-                Outcome::No => refusing += 1,
-                Outcome::Yes | Outcome::NotAwaited => usable += 1,
+                Outcome::Fault(fault) if fault.cause().problem().lets_call_wait() => waiting += 1,
+                Outcome::Yes | Outcome::No | Outcome::NotAwaited => others += 1,
                 Outcome::Fault(_) | Outcome::Silent { .. } => {}
             }
         }
 
-        let others_are_quorum = usable + refusing >= self.required;
-        !others_are_quorum && usable + refusing + starting >= self.required
+        others < self.required && others + waiting >= self.required
     }
 
     /// Whether the nodes without a lasting problem are a quorum.

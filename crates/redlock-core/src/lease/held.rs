@@ -18,7 +18,7 @@
 use core::num::NonZeroU32;
 use core::time::Duration;
 
-use super::nodes::{Grant, LateRenewals, NodeState, Verdict, VoteState, quorum_ttl};
+use super::nodes::{Grant, LateRenewals, NodeState, RoundResult, VoteState, quorum_ttl};
 use super::outbox::Broadcast;
 use super::phase::{Held, MIN_PAUSE, Phase};
 use crate::command::{Kind, Vote};
@@ -328,10 +328,10 @@ impl LeaseMachine {
         let verdict = if self.round.live {
             self.round.verdict(&self.nodes, self.now)
         } else {
-            Verdict::Pending
+            RoundResult::Pending
         };
 
-        if verdict == Verdict::Won {
+        if verdict == RoundResult::Won {
             let votes = self.nodes.iter().map(|node| &node.vote);
             let granted = quorum_ttl(votes).unwrap_or(held.requested_ttl);
             let valid_until = self.spec.valid_until(self.round.started, granted);
@@ -342,7 +342,7 @@ impl LeaseMachine {
             return self.lose(LossReason::Refused);
         }
 
-        if verdict == Verdict::Pending {
+        if verdict == RoundResult::Pending {
             return;
         }
 
@@ -437,7 +437,7 @@ impl LeaseMachine {
             return self.begin_queued_extension();
         }
 
-        let next_renewal = self.renewal_after_deferred_one();
+        let next_renewal = self.renewal_after_unacknowledged_one();
         let Phase::Held(held) = &mut self.phase else {
             return;
         };

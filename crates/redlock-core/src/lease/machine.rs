@@ -217,8 +217,8 @@ impl LeaseMachine {
             machine.dispatch_reply(id, reply);
             machine.round.is_reading = false;
 
-            if machine.round.has_deferred() {
-                machine.review_deferrals();
+            if machine.round.has_unacknowledged() {
+                machine.review_unacknowledged();
             }
         });
     }

@@ -4,7 +4,6 @@
 mod machine;
 
 mod acquire;
-mod deferral;
 mod fencing;
 mod held;
 mod lag;
@@ -16,7 +15,9 @@ mod phase;
 mod release;
 mod restore;
 mod timers;
+mod unacknowledged;
 
+pub use self::acquire::node_pause::NodePause;
 pub use machine::{LeaseMachine, LeaseState};
 pub use output::{Event, MachineStats, Output, TimerKind};
 pub use phase::Patience;

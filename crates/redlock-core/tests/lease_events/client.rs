@@ -310,7 +310,7 @@ impl Client {
 
     pub(crate) fn defer(&mut self, now: Instant, id: CommandId) {
         let ((), outputs) = self.input(now, true, |machine| {
-            machine.handle_deferral(now, id, Cause::new(CauseKind::NotReplicated));
+            machine.handle_unacknowledged(now, id, Cause::new(CauseKind::NotReplicated));
         });
         self.promises.driver.on_deferred();
         self.process(outputs);

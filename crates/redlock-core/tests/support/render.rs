@@ -62,7 +62,7 @@ impl Renderer {
             }
             InputKind::Defer(id) => {
                 let cause = Cause::described(CauseKind::NotReplicated, "replica r:1 is late");
-                machine.handle_deferral(now, *id, cause);
+                machine.handle_unacknowledged(now, *id, cause);
                 Ok(())
             }
             InputKind::ConfirmBy(limit) => {

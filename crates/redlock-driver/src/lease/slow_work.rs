@@ -84,5 +84,5 @@ fn is_recovering<R: Runtime>(lease: &LeaseInner<R>) -> bool {
 /// Ten shorter steps leave half of the restart guard.
 const SLOW_STEP: Duration = Duration::from_millis(100);
 
-/// Enough for a probe to find that a connection to a near server is broken.
+/// Enough for a key check to find that a connection to a near server is broken.
 const MIN_PAUSE: Duration = Duration::from_millis(1);

@@ -23,7 +23,7 @@ pub(crate) trait ReplySink: Send + Sync {
     /// Notes that the server has executed a command, and that the reply waits for the replica that
     /// `cause` names. It may come after the command's deadline, but not much later than
     /// [`MAX_WAIT_FOR_REPLICAS`](super::MAX_WAIT_FOR_REPLICAS).
-    fn on_deferred(self: Arc<Self>, _now: Instant, _id: CommandId, _cause: Cause) {}
+    fn on_unacknowledged(self: Arc<Self>, _now: Instant, _id: CommandId, _cause: Cause) {}
 }
 
 /// Identifies a request at its node. Later requests have larger numbers.

@@ -14,6 +14,7 @@
 //! None of this decides who holds a lease. If it fails, that costs time and nothing else.
 
 mod between_processes;
+mod call_clock;
 mod in_process;
 mod pool;
 mod times;
@@ -24,6 +25,7 @@ pub(crate) use self::between_processes::fairness_rules::{
 };
 pub(crate) use self::between_processes::line::{Lines, wake_line};
 pub(crate) use self::between_processes::{Advice, Trigger, Votes, Waiter};
+pub(crate) use self::call_clock::{CallClock, PauseLog};
 pub(crate) use self::in_process::{AcquireMode, LastAttempt, Permit, PermitGate, Turn};
 pub(crate) use self::pool::key::{MAX_LINES, PoolKey};
 pub(crate) use self::pool::{PoolAttempt, PoolMember, Pools};

@@ -168,7 +168,7 @@ async fn log_in(
 }
 
 /// How often a caller that waits for a login finds out which members run.
-pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const PING_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a member with a login may be silent before another one gets a login too. A renewal at a
 /// third of a ttl of 10 s outlasts it.

@@ -33,7 +33,7 @@ use self::connection::Connection;
 pub(crate) use self::deadline::Deadline;
 pub(crate) use self::error::CallError;
 use self::error::TryError;
-use self::logins::PROBE_INTERVAL;
+use self::logins::PING_INTERVAL;
 use self::members::{Members, Target};
 use self::schedule::{Schedule, reply_timeout};
 pub(crate) use self::time::jittered;
@@ -322,7 +322,7 @@ impl Cluster {
             // Dropping this future does not end the login, so the next round waits for the same
             // one.
             let login = auth.logins.ask(member, &connection, self.runtime.now());
-            if let Some(reply) = self.until(self.after(PROBE_INTERVAL), login).await {
+            if let Some(reply) = self.until(self.after(PING_INTERVAL), login).await {
                 return reply;
             }
         }

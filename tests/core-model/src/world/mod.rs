@@ -230,7 +230,7 @@ impl World {
             let (now, id) = (self.instant(), pending.command.id);
             let cause = Cause::new(CauseKind::NotReplicated);
             self.change(setup, client, |state| {
-                state.machine.handle_deferral(now, id, cause);
+                state.machine.handle_unacknowledged(now, id, cause);
             });
         }
     }

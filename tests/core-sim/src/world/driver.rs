@@ -98,7 +98,7 @@ impl World {
 
         let machine_time = self.before_request(handle, |_| "waits for a replica".to_owned());
         let machine = &mut self.participants.handles[handle].machine;
-        machine.handle_deferral(machine_time, reply.id, Cause::new(CauseKind::NotReplicated));
+        machine.handle_unacknowledged(machine_time, reply.id, Cause::new(CauseKind::NotReplicated));
         self.oracle.on_deferred(handle, machine);
         self.summary.count(Coverage::ReplyDeferred);
 

@@ -191,6 +191,11 @@ async fn run_client(
 
 /// Adds an item for each of these idle workers. They get them before they would look by themselves.
 async fn wake(world: &World, workers: &[Worker]) {
+    // The first claim at a promoted server waits for its guard.
+    for worker in workers {
+        assert!(worker.queue.try_claim().await.unwrap().is_none());
+    }
+
     let timeout = world.scenario.timeout;
     let wait = workers.iter().map(|worker| async {
         let claim = worker

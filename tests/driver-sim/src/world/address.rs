@@ -136,7 +136,7 @@ impl State {
     /// Breaks the connections that have no sign of the replica. At a promoted primary, the count of
     /// synchronizations is one.
     pub(crate) fn cut_links_that_miss_replica(&mut self) {
-        if self.servers[0].lineage.was_promoted() {
+        if self.servers[0].ids.was_promoted() {
             return;
         }
 
@@ -194,7 +194,7 @@ impl State {
     /// Lets the address lead to a replica too, as a Service over all pods does.
     pub(crate) fn expose_replica(&mut self, routing: Routing) {
         self.copy_to_former();
-        self.servers[FORMER].lineage.become_replica();
+        self.servers[FORMER].ids.become_replica();
         self.demote_without_closing();
         self.set_routing(routing);
     }
@@ -258,7 +258,7 @@ impl State {
         self.restart(FORMER, self.now);
         if data == Data::Empty {
             self.replace_keys(FORMER, MemoryNode::new());
-            self.servers[FORMER].lineage.forget_stream();
+            self.servers[FORMER].ids.forget_stream();
         }
         self.set_routing(Routing::Both);
     }
@@ -293,7 +293,7 @@ impl State {
         let [current, former] = self.servers.get_disjoint_mut([0, FORMER]).unwrap();
         former.memory = current.memory.clone();
         former.replica = current.replica.clone();
-        former.lineage = current.lineage.clone();
+        former.ids = current.ids.clone();
         former.started_at = current.started_at;
         former.read_only_until = 0;
     }

@@ -57,7 +57,7 @@ impl State {
     pub(crate) fn restart_empty(&mut self, server: usize, span: Millis) {
         self.servers[server].disk.save(MemoryNode::new(), self.now);
         self.restart_from_snapshot(server, span);
-        self.servers[server].lineage.forget_stream();
+        self.servers[server].ids.forget_stream();
     }
 
     /// Deletes all keys, as `FLUSHDB` does. Scripts and connections stay.

@@ -76,7 +76,7 @@ impl State {
         // Redis subtracts two readings of a clock of whole seconds.
         let uptime = match server.started_at {
             Some(at) => (self.now / 1_000).saturating_sub(at / 1_000),
-            None => self.now / 1_000 + server.lineage.first_uptime(),
+            None => self.now / 1_000 + server.ids.first_uptime(),
         };
 
         let id = self.run_id(number);
@@ -91,7 +91,7 @@ impl State {
             0
         };
 
-        let text = server.cache.stats_section() + &server.lineage.stats_fields();
+        let text = server.cache.stats_section() + &server.ids.stats_fields();
         format!("{text}sync_full:{syncs}\r\nsync_partial_ok:0\r\n")
     }
 
@@ -121,11 +121,11 @@ impl State {
         )
         .unwrap();
 
-        let lineage = &self.servers[server].lineage;
+        let ids = &self.servers[server].ids;
         let has_backlog = u8::from(count > 0 || self.has_had_replica(server));
         format!(
             "{text}{}repl_backlog_active:{has_backlog}\r\n",
-            lineage.replication_fields()
+            ids.replication_fields()
         )
     }
 
@@ -137,7 +137,7 @@ impl State {
         let has_started_alone =
             self.is_former_behind_address(number) && server.started_at.is_some();
         let has_own_backlog = self.scenario.has_replicas && !has_started_alone;
-        has_own_backlog || server.lineage.has_inherited_backlog()
+        has_own_backlog || server.ids.has_inherited_backlog()
     }
 
     fn replication(&mut self, link: usize) -> Replication {

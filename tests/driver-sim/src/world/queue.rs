@@ -122,7 +122,10 @@ impl State {
         let has_written = match (script.kind(), &reply) {
             (_, Reply::Error(_))
             | (
-                QueueScript::Probe | QueueScript::Backlog | QueueScript::Counts | QueueScript::List,
+                QueueScript::KeyCheck
+                | QueueScript::Backlog
+                | QueueScript::Counts
+                | QueueScript::List,
                 _,
             ) => false,
             (QueueScript::Claim, _) => {

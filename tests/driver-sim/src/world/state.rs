@@ -15,8 +15,8 @@ use super::cluster::{Cluster, MEMBERS};
 use super::data_loss::Disk;
 use super::digest::{Digest, Traffic};
 use super::history::History;
-use super::lineage::Lineage;
 use super::link::{Event, Link};
+use super::origin::ReplicationIds;
 use super::pods::deployment::Pods;
 use super::protocol::{Script, parse_token};
 use super::queue::QueueState;
@@ -108,7 +108,7 @@ pub(crate) struct Server {
     pub(crate) replica: Replica,
     pub(super) cache: Cache,
     pub(super) disk: Disk,
-    pub(super) lineage: Lineage,
+    pub(super) ids: ReplicationIds,
     /// The times whose writes a failover or a crash has lost.
     pub(super) lost_writes: Vec<RangeInclusive<Millis>>,
     /// Set if it is a sentinel.
@@ -130,7 +130,7 @@ pub(crate) struct Server {
 impl Server {
     /// Returns whether it has restarted, or has taken the place of another.
     pub(crate) const fn may_have_guard(&self) -> bool {
-        self.started_at.is_some() || self.lineage.was_promoted()
+        self.started_at.is_some() || self.ids.was_promoted()
     }
 
     /// Returns until when it executes no command.
@@ -166,7 +166,7 @@ impl State {
         let server = |number| match scenario.sentinels {
             Some(_) if number == FORMER => Server {
                 read_only_until: Millis::MAX,
-                lineage: Lineage::new(number),
+                ids: ReplicationIds::new(number),
                 ..Server::default()
             },
             Some(_) if number > FORMER => Server {
@@ -176,7 +176,7 @@ impl State {
             // An earlier client has left the mark of the restart guard.
             _ => Server {
                 scripts: vec![Script::Mark],
-                lineage: Lineage::new(number),
+                ids: ReplicationIds::new(number),
                 forbidden: if scenario.has_info { &[] } else { &["INFO"] },
                 ..Server::default()
             },

@@ -9,6 +9,7 @@
 mod admission;
 pub(super) mod attempt_report;
 mod hint;
+pub(super) mod node_pause;
 mod overdue;
 mod skip;
 mod stale;
@@ -19,7 +20,7 @@ use self::attempt_report::{AttemptFailure, AttemptReport};
 use crate::command::Vote;
 use crate::error::{AlreadyHeld, LossReason, NotAcquired, NotAcquiredReason, Obstacle, Operation};
 use crate::id::{CommandId, NodeId};
-use crate::lease::nodes::{NodeState, Tally, Verdict, VoteState, common_number};
+use crate::lease::nodes::{RoundResult, Tally, VoteState, common_number};
 use crate::lease::outbox::Broadcast;
 use crate::lease::phase::{Acquiring, Attempt, MIN_PAUSE, Pause, Phase, Stage};
 use crate::lease::{Event, LeaseMachine, Patience};
@@ -52,22 +53,7 @@ impl LeaseMachine {
         // that was handed over. The commands from here on are ordinary acquires.
         self.end_take_over();
 
-        self.phase = Phase::Acquiring(Acquiring {
-            patience,
-            scheduled_attempts: 0,
-            attempts: 0,
-            stage: Stage::Attempting(Attempt::Scheduled),
-            failure: AttemptFailure::NoQuorum,
-            was_stale: false,
-            overdue_since: None,
-            time_for_last_attempt: None,
-            earlier: None,
-            repetitions: 0,
-            final_attempt: false,
-            skip_until: Instant::EPOCH,
-            spare_time: self.spec.operation_timeout(),
-            confirm_by: None,
-        });
+        self.phase = Phase::Acquiring(Acquiring::new(patience, self.spec.operation_timeout()));
         Ok(())
     }
 
@@ -225,17 +211,21 @@ impl LeaseMachine {
         self.review_deadline();
 
         match self.judge_attempt() {
-            Verdict::Pending => {}
-            Verdict::Failed if self.awaits_restart_guard() => self.leave_to_restart_guard(),
-            Verdict::Failed => {
+            RoundResult::Pending => {}
+            RoundResult::Failed if self.can_wait_for_nodes() => {
+                let count_replies = false;
+                self.start_cleanup(count_replies);
+                self.wait_for_nodes();
+            }
+            RoundResult::Failed => {
                 // If a connection turned out to be dead, the attempt is repeated once.
                 let was_repeated = self.repeat_if_stale();
                 if !was_repeated {
                     self.fail_attempt(AttemptFailure::NoQuorum);
                 }
             }
-            Verdict::Disagreed => self.fail_attempt(AttemptFailure::Disagreed),
-            Verdict::Won => {
+            RoundResult::Disagreed => self.fail_attempt(AttemptFailure::Disagreed),
+            RoundResult::Won => {
                 let valid_until = self
                     .spec
                     .valid_until(self.round.started, self.spec.config().ttl());
@@ -260,23 +250,6 @@ impl LeaseMachine {
                 }
             }
         }
-    }
-
-    /// Returns whether the failed attempt needs nodes that have just started.
-    fn awaits_restart_guard(&self) -> bool {
-        let is_starting = |node: &NodeState| match &node.vote {
-            VoteState::Fault(fault) => fault.cause().problem().begins_call_again(),
-            _ => false,
-        };
-        self.nodes.iter().any(is_starting) && self.attempt_report().quorum.awaits_restart_guard()
-    }
-
-    /// Ends the acquire at once, so that the guard uses up none of its attempts or its time. The
-    /// driver begins it again when the guard is over.
-    fn leave_to_restart_guard(&mut self) {
-        let count_replies = false;
-        self.start_cleanup(count_replies);
-        self.fail_acquire(self.attempt_report().quorum.into());
     }
 
     /// Deletes the keys of a failed attempt. Repeats it at once if only the fencing numbers
@@ -422,6 +395,10 @@ impl LeaseMachine {
     }
 
     fn report_failure(&mut self) {
+        // A reply after the end of the last attempt may have shown a pause.
+        if self.can_wait_for_nodes() {
+            return self.wait_for_nodes();
+        }
         self.fail_with(self.final_report());
     }
 

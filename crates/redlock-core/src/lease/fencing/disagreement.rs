@@ -9,7 +9,7 @@ use crate::cause::{Cause, CauseKind};
 use crate::command::{Fault, Kind, Vote};
 use crate::id::CommandId;
 use crate::lease::LeaseMachine;
-use crate::lease::nodes::{Tally, Verdict, VoteState};
+use crate::lease::nodes::{RoundResult, Tally, VoteState};
 use crate::lease::outbox::Broadcast;
 use crate::lease::overrides::SecondStep;
 use crate::lease::phase::{MAX_REPETITIONS, Phase};
@@ -24,18 +24,20 @@ const LARGEST_RAISE: u64 = LARGEST_PROPOSAL + LARGEST_PROPOSAL / 2;
 impl LeaseMachine {
     /// Returns the verdict on the current attempt, and sends the commands of the second step that
     /// are due.
-    pub(in crate::lease) fn judge_attempt(&mut self) -> Verdict {
+    pub(in crate::lease) fn judge_attempt(&mut self) -> RoundResult {
         let verdict = self.round.verdict(&self.nodes, self.now);
 
         // Without a proposal there is one node or no fencing, so numbers cannot differ. `Won` has a
         // quorum for one number, and `Failed` has too few votes whatever their numbers.
-        if self.proposer.proposal.is_none() || matches!(verdict, Verdict::Won | Verdict::Failed) {
+        if self.proposer.proposal.is_none()
+            || matches!(verdict, RoundResult::Won | RoundResult::Failed)
+        {
             verdict
         } else if self.takes_second_step() {
             self.raise_counters();
             self.round.verdict(&self.nodes, self.now)
         } else if self.repetition_due().is_some_and(|due| self.now >= due) {
-            Verdict::Disagreed
+            RoundResult::Disagreed
         } else {
             verdict
         }

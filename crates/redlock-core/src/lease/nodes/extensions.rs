@@ -32,7 +32,7 @@ pub(crate) struct Extension {
     pub(crate) precedes_repair: bool,
     /// It was sent before the restart of this node was known, so its yes may be from before that.
     pub(crate) precedes_restart: bool,
-    /// Its reply is deferred. So the node has executed it, before all that are sent from here on.
+    /// Its reply is unacknowledged. So the node has executed it, before all that are sent from here on.
     pub(crate) is_executed: bool,
 }
 

@@ -15,5 +15,5 @@ pub(super) use key_state::{KeyState, NO_COMMAND, PendingWrite};
 pub(super) use late_renewals::{Grant, LateRenewals};
 pub(super) use node_state::NodeState;
 pub(super) use release_view::{KeyBefore, ReleaseView};
-pub(super) use round::{Round, Tally, Verdict, common_number, quorum_ttl};
+pub(super) use round::{Round, RoundResult, Tally, common_number, quorum_ttl};
 pub(super) use vote_state::VoteState;

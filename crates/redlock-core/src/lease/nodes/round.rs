@@ -30,19 +30,19 @@ pub(crate) struct Round {
     /// Set while the machine takes in a reply of a node.
     pub(crate) is_reading: bool,
     /// At most one for each command of the round.
-    deferrals: Vec<Deferral>,
+    ack_waits: Vec<AckWait>,
 }
 
 /// A command that its node has executed, and whose reply has had to wait for a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Deferral {
+struct AckWait {
     id: CommandId,
     cause: Cause,
 }
 
 /// The decision of a round, by the replies so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum RoundResult {
     /// More replies are needed.
     Pending,
     /// A quorum said yes. With fencing, it gave the same number.
@@ -79,7 +79,7 @@ impl Round {
             deadline: Instant::EPOCH,
             live: false,
             is_reading: false,
-            deferrals: Vec::new(),
+            ack_waits: Vec::new(),
         }
     }
 
@@ -91,41 +91,40 @@ impl Round {
             deadline,
             live: true,
             is_reading: false,
-            deferrals: Vec::new(),
+            ack_waits: Vec::new(),
         };
     }
 
     /// Notes that the reply to this command is a yes that waits for a replica.
-    pub(crate) fn defer(&mut self, id: CommandId, cause: Cause) {
-        if !self.is_deferred(id) {
-            self.deferrals.push(Deferral { id, cause });
+    pub(crate) fn await_ack(&mut self, id: CommandId, cause: Cause) {
+        if !self.is_unacknowledged(id) {
+            self.ack_waits.push(AckWait { id, cause });
         }
     }
 
-    /// Returns whether any reply has been deferred, even if it has come since.
+    /// Returns whether any reply has been unacknowledged, even if it has come since.
     #[inline]
-    pub(crate) const fn has_deferred(&self) -> bool {
-        !self.deferrals.is_empty()
+    pub(crate) const fn has_unacknowledged(&self) -> bool {
+        !self.ack_waits.is_empty()
     }
 
     #[inline]
-    pub(crate) fn is_deferred(&self, id: CommandId) -> bool {
-        self.deferral_cause(id).is_some()
+    pub(crate) fn is_unacknowledged(&self, id: CommandId) -> bool {
+        self.ack_wait_cause(id).is_some()
     }
 
     #[inline]
-    fn deferral_cause(&self, id: CommandId) -> Option<&Cause> {
-        let deferral = self.deferrals.iter().find(|it| it.id == id)?;
-        Some(&deferral.cause)
+    fn ack_wait_cause(&self, id: CommandId) -> Option<&Cause> {
+        let ack_wait = self.ack_waits.iter().find(|it| it.id == id)?;
+        Some(&ack_wait.cause)
     }
 
-    /// Returns whether replies are deferred with which a quorum would have said yes.
+    /// Returns whether replies are unacknowledged with which a quorum would have said yes.
     pub(crate) fn awaits_replicas(&self, nodes: &[NodeState]) -> bool {
-        let is_deferred =
-            |node: &&NodeState| matches!(node.vote, VoteState::Pending(id) if self.is_deferred(id));
-        let deferred = nodes.iter().filter(is_deferred).count();
+        let is_unacknowledged = |node: &&NodeState| matches!(node.vote, VoteState::Pending(id) if self.is_unacknowledged(id));
+        let unacknowledged = nodes.iter().filter(is_unacknowledged).count();
 
-        deferred > 0 && Tally::of(nodes).yes + deferred >= quorum(nodes.len())
+        unacknowledged > 0 && Tally::of(nodes).yes + unacknowledged >= quorum(nodes.len())
     }
 
     /// Returns whether missing replies are still waited for.
@@ -137,26 +136,26 @@ impl Round {
     }
 
     /// Decides as soon as the outcome is certain, or the missing replies are not waited for.
-    pub(crate) fn verdict(&self, nodes: &[NodeState], now: Instant) -> Verdict {
+    pub(crate) fn verdict(&self, nodes: &[NodeState], now: Instant) -> RoundResult {
         let required = quorum(nodes.len());
         let Tally { yes, pending } = Tally::of(nodes);
         let pending = if self.awaits_replies(now) { pending } else { 0 };
         if yes < required {
             return if yes + pending < required {
-                Verdict::Failed
+                RoundResult::Failed
             } else {
-                Verdict::Pending
+                RoundResult::Pending
             };
         }
 
         // With fencing, the nodes of the quorum must also have given the same number.
         let agreeing = common_number(nodes).map_or(yes, |(_, agreeing)| agreeing);
         if agreeing >= required {
-            Verdict::Won
+            RoundResult::Won
         } else if agreeing + pending < required {
-            Verdict::Disagreed
+            RoundResult::Disagreed
         } else {
-            Verdict::Pending
+            RoundResult::Pending
         }
     }
 
@@ -172,7 +171,7 @@ impl Round {
         let waited: Duration = self.deadline.saturating_since(self.started);
         let outcome = |vote: &VoteState| match vote {
             VoteState::Pending(_) if now < self.deadline => Outcome::NotAwaited,
-            VoteState::Pending(id) => match self.deferral_cause(*id) {
+            VoteState::Pending(id) => match self.ack_wait_cause(*id) {
                 Some(cause) => Outcome::Fault(Fault::Unknown(cause.clone())),
                 None => Outcome::Silent { waited },
             },
@@ -285,15 +284,15 @@ mod tests {
                     .filter(|vote| matches!(vote, Some(VoteState::No)))
                     .count();
                 let expected = if yes >= required {
-                    Verdict::Won
+                    RoundResult::Won
                 } else if nodes as usize - no < required {
-                    Verdict::Failed
+                    RoundResult::Failed
                 } else {
-                    Verdict::Pending
+                    RoundResult::Pending
                 };
                 let (round, nodes) = round(&votes);
                 assert_eq!(round.verdict(&nodes, Instant::EPOCH), expected, "{votes:?}");
-                assert_ne!(round.verdict(&nodes, round.deadline), Verdict::Pending);
+                assert_ne!(round.verdict(&nodes, round.deadline), RoundResult::Pending);
             }
         }
     }
@@ -312,10 +311,10 @@ mod tests {
                 let most = (1..4).map(count).max().unwrap_or_default();
                 let yes = nodes as usize - refused - missing;
                 let expected = match () {
-                    () if most >= required => Verdict::Won,
-                    () if yes + missing < required => Verdict::Failed,
-                    () if most + missing >= required || yes < required => Verdict::Pending,
-                    () => Verdict::Disagreed,
+                    () if most >= required => RoundResult::Won,
+                    () if yes + missing < required => RoundResult::Failed,
+                    () if most + missing >= required || yes < required => RoundResult::Pending,
+                    () => RoundResult::Disagreed,
                 };
                 let votes: Vec<Option<VoteState>> = replies
                     .iter()
@@ -332,13 +331,13 @@ mod tests {
                     "{replies:?}"
                 );
                 let last = round.verdict(&nodes, round.deadline);
-                assert_ne!(last, Verdict::Pending);
+                assert_ne!(last, RoundResult::Pending);
                 assert_eq!(
-                    last == Verdict::Won,
-                    expected == Verdict::Won,
+                    last == RoundResult::Won,
+                    expected == RoundResult::Won,
                     "{replies:?}"
                 );
-                if last == Verdict::Won {
+                if last == RoundResult::Won {
                     let number = common_number(&nodes).map(|(number, _)| number.get());
                     assert!(
                         number.is_some_and(|number| count(number as u32) >= required),
@@ -356,7 +355,7 @@ mod tests {
             node.set_vote(CommandId::new(0), VoteState::Yes(ttl(1)));
             node.set_vote(CommandId::new(99), VoteState::Yes(ttl(1)));
         }
-        assert_eq!(round.verdict(&nodes, Instant::EPOCH), Verdict::Pending);
+        assert_eq!(round.verdict(&nodes, Instant::EPOCH), RoundResult::Pending);
     }
 
     #[test]

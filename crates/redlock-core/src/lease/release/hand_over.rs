@@ -100,7 +100,8 @@ impl LeaseMachine {
             }
             _ => false,
         };
-        let lacks_confirmation = self.round.has_deferred() || self.nodes.iter().any(is_unconfirmed);
+        let lacks_confirmation =
+            self.round.has_unacknowledged() || self.nodes.iter().any(is_unconfirmed);
         if !self.is_taking_over() || !lacks_confirmation {
             return;
         }

@@ -39,10 +39,10 @@ impl LeaseMachine {
 
         // The log waits for the replies, and deletes again where an acquire may have come late.
         for (node, number) in self.nodes.iter_mut().zip(0_u8..) {
-            // A deferred acquire has been executed, so the delete comes behind it. The wait for its
+            // An unacknowledged acquire has been executed, so the delete comes behind it. The wait for its
             // reply would keep the machine for as long as the replica is late.
             if node.pending_write() == PendingWrite::Acquire
-                && self.round.is_deferred(node.pending_id())
+                && self.round.is_unacknowledged(node.pending_id())
             {
                 node.on_acquire_reply(&Vote::Yes(None));
             }

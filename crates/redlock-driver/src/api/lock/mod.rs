@@ -1,23 +1,24 @@
 //! The resource and the settings of a lease.
 
 pub(super) mod acquire;
-pub(crate) mod failover_retry;
-pub(crate) mod guard_retry;
 mod node_support;
 mod part;
+pub(super) mod repeat;
+pub(super) mod repeat_rules;
 mod settings_rules;
-mod split_vote;
 mod tokens;
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{fmt, slice};
 
 use redlock_core::{Config, ConfigBuilder, Error, LeaseSpec, Renewal, Ticket};
 
-use self::acquire::Acquirer;
-use self::guard_retry::across_restart_guard;
+use self::acquire::{Acquirer, Call};
+use self::repeat::Repeated;
+use self::repeat_rules::Try;
 use self::settings_rules::always_fenced;
 use crate::api::lease::{Lease, RunError};
 use crate::lease::LoggedCauses;
@@ -283,14 +284,24 @@ impl<R: Runtime> Lock<R> {
         // Without sentinels, no failover repeats the acquire, which saves an allocation.
         let may_fail_over = self.acquirer.support().has_sentinels();
         let logged = may_fail_over.then(LoggedCauses::default);
+        let has_asked = AtomicBool::new(false);
 
-        let acquire = || self.acquire_in(AcquireMode::Attempts, logged.as_ref());
-        let call = pin!(failover_retry::across_failover(
-            slice::from_ref(self),
-            |error| error,
-            acquire
-        ));
+        let make_try = |next| self.make_try(next, logged.as_ref(), &has_asked);
+        let call = pin!(self.repeat(Duration::ZERO, &has_asked, make_try));
+        self.end_call(self.cooperative(call).await)
+    }
 
+    /// Does what [`acquire`](Self::acquire) does, and tries again within `limit` while the nodes are
+    /// only slow. For the CLI, and not part of the API.
+    #[doc(hidden)]
+    pub async fn acquire_through_stalls(&self, limit: Duration) -> Result<Lease<R>, Error> {
+        let (logged, has_asked) = (&LoggedCauses::default(), &AtomicBool::new(false));
+        let make_try = |next: Try| async move {
+            let lock = self.clone().configure(|settings| next.configure(settings));
+            lock.make_try(next, Some(logged), has_asked).await
+        };
+
+        let call = pin!(self.repeat(limit, has_asked, make_try));
         self.end_call(self.cooperative(call).await)
     }
 
@@ -314,7 +325,11 @@ impl<R: Runtime> Lock<R> {
     /// key that is seen to have no expiry, it is
     /// [`NeverExpires`](redlock_core::NotAcquiredReason::NeverExpires).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Lease<R>, Error> {
-        let call = pin!(self.acquire_in(AcquireMode::Within(patience), None));
+        let call = Call {
+            limit: Some(patience),
+            ..Call::default()
+        };
+        let call = pin!(self.acquire_in(AcquireMode::Within(patience), call));
         self.end_call(self.cooperative(call).await)
     }
 
@@ -348,28 +363,19 @@ impl<R: Runtime> Lock<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Lease<R>, Error> {
-        let call = pin!(self.acquire_in(AcquireMode::Once, self.logged.as_ref()));
-        self.end_call(self.cooperative(call).await)
+        self.try_acquire_within(None).await
     }
 
     /// Does what [`try_acquire`](Self::try_acquire) does, but waits for replicas for `limit` at most.
     /// For `redlock-claims`, and not part of the API.
     #[doc(hidden)]
     pub async fn try_acquire_within(&self, limit: Option<Duration>) -> Result<Lease<R>, Error> {
-        let acquire = |mode| async move {
-            let spec = self.spec.clone()?;
-            let logged = self.logged.as_ref();
-            self.acquirer.acquire(spec, mode, limit, None, logged).await
-        };
-
-        let locks = slice::from_ref(self);
-        let call = pin!(across_restart_guard(
-            locks,
-            AcquireMode::Once,
+        let call = Call {
             limit,
-            |error| error,
-            acquire
-        ));
+            logged: self.logged.as_ref(),
+            ..Call::default()
+        };
+        let call = pin!(self.acquire_in(AcquireMode::Once, call));
         self.end_call(self.cooperative(call).await)
     }
 
@@ -496,16 +502,7 @@ impl<R: Runtime> Lock<R> {
     ///   own.
     /// - The others of [`acquire`](Self::acquire).
     pub async fn take_over(&self, ticket: &Ticket) -> Result<Lease<R>, Error> {
-        let take_over = |_| async { self.acquirer.take_over(self.spec.clone()?, ticket).await };
-        let locks = slice::from_ref(self);
-        let call = pin!(across_restart_guard(
-            locks,
-            AcquireMode::Once,
-            None,
-            |error| error,
-            take_over
-        ));
-
+        let call = pin!(async { self.acquirer.take_over(self.spec.clone()?, ticket).await });
         self.end_call(self.cooperative(call).await)
     }
 
@@ -586,20 +583,51 @@ impl<R: Runtime> Lock<R> {
         lock.rebuild_spec()
     }
 
-    /// Acquires a lease, after the restart guard of its nodes.
-    fn acquire_in<'a>(
-        &'a self,
-        mode: AcquireMode,
-        logged: Option<&'a LoggedCauses>,
+    /// Repeats a call of `acquire`. After a split vote, only a caller that has asked the nodes itself
+    /// asks again.
+    fn repeat<F: Future<Output = Result<Lease<R>, Error>>>(
+        &self,
+        stall_limit: Duration,
+        has_asked: &AtomicBool,
+        make_try: impl Fn(Try) -> F,
     ) -> impl Future<Output = Result<Lease<R>, Error>> {
-        let acquire = move |mode: AcquireMode| async move {
-            let spec = self.spec.clone()?;
-            self.acquirer
-                .acquire(spec, mode, mode.limit(), None, logged)
-                .await
-        };
         let locks = slice::from_ref(self);
-        across_restart_guard(locks, mode, mode.limit(), |error| error, acquire)
+        let contended = move |_: &Error| match has_asked.load(Ordering::Relaxed) {
+            true => locks,
+            false => &[],
+        };
+        Repeated { locks, stall_limit }.run(|error| error, contended, make_try)
+    }
+
+    /// Makes one try of such a call.
+    async fn make_try(
+        &self,
+        next: Try,
+        logged: Option<&LoggedCauses>,
+        has_asked: &AtomicBool,
+    ) -> Result<Lease<R>, Error> {
+        // The stats count a part as no call.
+        let is_part = matches!(next, Try::AfterSplit(_));
+        let call = Call {
+            limit: None,
+            part_of: is_part.then(|| self.runtime().now()),
+            logged,
+            has_asked: Some(has_asked),
+        };
+
+        let lease = self
+            .acquirer
+            .acquire(self.spec.clone()?, next.mode(), call)
+            .await?;
+        Ok(if is_part {
+            lease.part_into_use()
+        } else {
+            lease
+        })
+    }
+
+    async fn acquire_in(&self, mode: AcquireMode, call: Call<'_>) -> Result<Lease<R>, Error> {
+        self.acquirer.acquire(self.spec.clone()?, mode, call).await
     }
 
     fn rebuild_spec(mut self) -> Self {

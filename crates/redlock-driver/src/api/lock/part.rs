@@ -7,11 +7,11 @@ use std::time::Duration;
 use redlock_core::{ConfigBuilder, Error, Instant};
 
 use super::Lock;
-use super::acquire::Acquirer;
+use super::acquire::{Acquirer, Call};
 use crate::api::lease::Lease;
 use crate::lease::LoggedCauses;
 use crate::runtime::Runtime;
-use crate::wait::{AcquireMode, Precedence};
+use crate::wait::{AcquireMode, PauseLog, Precedence};
 
 impl<R: Runtime> Lock<R> {
     /// Acquires a lease that the caller does not get yet, so that `hold_at_least` does not apply to
@@ -23,26 +23,32 @@ impl<R: Runtime> Lock<R> {
         begun: Instant,
         logged: &LoggedCauses,
     ) -> Result<Lease<R>, Error> {
-        self.acquirer
-            .acquire(self.spec.clone()?, mode, limit, Some(begun), Some(logged))
-            .await
+        let call = Call {
+            limit,
+            part_of: Some(begun),
+            logged: Some(logged),
+            has_asked: None,
+        };
+        self.acquire_in(mode, call).await
     }
 
-    /// Counts the time of a call that has acquired parts, and ends with this error or with none.
-    pub(crate) fn count_wait(&self, begun: Instant, error: Option<&Error>) {
+    /// Returns the log of the pauses at the server of this lock.
+    pub(crate) fn pauses(&self) -> Arc<PauseLog> {
+        self.acquirer.context().pauses(Some(&self.resource))
+    }
+
+    /// Counts the time and the error of a call that has tried parts.
+    pub(crate) fn count_call(&self, begun: Instant, error: Option<&Error>) {
+        let counters = &self.acquirer.context().counters;
+
         if matches!(error, None | Some(Error::NotAcquired(_))) {
             let waited = self.runtime().now().saturating_since(begun);
-            self.acquirer.context().counters.times.waited.record(waited);
+            counters.times.waited.record(waited);
         }
-    }
-
-    /// Counts the error that a call returns which has tried parts.
-    pub(crate) fn count_error(&self, error: &Error) {
-        let is_whole_call = false;
-        self.acquirer
-            .context()
-            .counters
-            .count_failed_call(error, is_whole_call);
+        if let Some(error) = error {
+            let is_whole_call = false;
+            counters.count_failed_call(error, is_whole_call);
+        }
     }
 
     /// Notes that an attempt without a wait follows the manager's last lease on this resource,

@@ -7,7 +7,8 @@
 //! Leases of a manager that follow each other on a resource form a *series*. An attempt without a
 //! wait continues it, unless other callers have [`Precedence`].
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -24,8 +25,9 @@ use super::leases::Leases;
 use crate::api::lease::Lease;
 use crate::api::lock::Lock;
 use crate::lease::LoggedCauses;
+use crate::request::POLL_INTERVAL;
 use crate::runtime::{Runtime, random_seed, timeout};
-use crate::wait::{AcquireMode, Precedence};
+use crate::wait::{AcquireMode, CallClock, Precedence};
 
 /// Acquires the leases of all locks, of which there must be at least one. An acquire that starts
 /// when no time is left to wait uses the mode `without_time`. `is_limit` says that the caller has
@@ -40,9 +42,11 @@ pub(super) async fn acquire_all<R: Runtime>(
     without_time: AcquireMode,
     logged: &LoggedCauses,
 ) -> Result<Leases<R>, PartError> {
-    let mut call = AcquireAll::new(locks, max_wait, is_limit, without_time, logged)?;
+    debug_assert!(!locks.is_empty(), "`Locks::check` refuses an empty list");
+    let clock = CallClock::start(locks[0].runtime(), locks.iter().map(Lock::pauses), is_limit);
+    let mut call = AcquireAll::new(locks, &clock, max_wait, is_limit, without_time, logged)?;
     let mut acquires = FuturesUnordered::new();
-    let mut limit = pin!(timeout::sleep_in_task(call.clock, call.limit()));
+    let mut limit = pin!(clock.sleep_until(call.limit()));
     // Set if a part was acquired after the deadline. The acquires of the others must not take
     // another whole timeout then.
     let mut is_late = false;
@@ -64,11 +68,12 @@ pub(super) async fn acquire_all<R: Runtime>(
             SettlementStep::StartOver { part: rank, until } => {
                 // Dropping leases and acquires releases their keys.
                 call.leases.fill_with(|| None);
+                call.running.clear();
                 acquires.clear();
 
                 let resume_at = call.settlement.resume_at(call.clock.now());
                 // Without a runtime, the acquire fails too.
-                let _ = timeout::sleep_in_task(call.clock, resume_at).await;
+                let _ = clock.sleep_until(resume_at).await;
                 call.schedule([rank].into(), until);
             }
             SettlementStep::Done => match hold_together(&mut call.leases) {
@@ -90,14 +95,33 @@ pub(super) async fn acquire_all<R: Runtime>(
             acquires.push(call.acquire(rank));
         }
 
-        let ended = if is_late {
+        let next = async {
+            if !is_late {
+                return acquires.next().await;
+            }
             match select(acquires.next(), &mut limit).await {
                 Either::Left((ended, _)) => ended,
                 Either::Right(_) => None,
             }
-        } else {
-            acquires.next().await
         };
+        let (mut ended, paused) = match select(pin!(next), pin!(call.paused_parts())).await {
+            Either::Left((ended, _)) => (ended, BTreeSet::new()),
+            Either::Right((paused, _)) => (None, paused),
+        };
+
+        // While parts wait in their places for the end of a pause, the call holds no other.
+        if !paused.is_empty() {
+            call.leases.fill_with(|| None);
+            while let Some((rank, result)) = acquires.next().await {
+                if paused.contains(&rank) {
+                    ended = Some((rank, result));
+                    break;
+                }
+                call.running.remove(&rank);
+            }
+            call.restart();
+            is_late = false;
+        }
 
         step = match ended {
             Some((rank, result)) => call.on_result(rank, result)?,
@@ -112,9 +136,8 @@ struct AcquireAll<'a, R: Runtime> {
     locks: &'a [Lock<R>],
     /// The part for each rank. It has each part once.
     order: Vec<usize>,
-    /// The clock of the first lock. All instants here are on it.
-    clock: &'a R,
-    begun: Instant,
+    /// All instants here are on this clock.
+    clock: &'a CallClock<'a, R>,
     deadline: Instant,
     /// The limit that the caller has set.
     time_limit: Option<Duration>,
@@ -125,6 +148,8 @@ struct AcquireAll<'a, R: Runtime> {
     leases: Vec<Option<Lease<R>>>,
     /// The ranks whose acquires are due, and have not started.
     unstarted: VecDeque<usize>,
+    /// The ranks whose acquires have started, and not ended.
+    running: BTreeSet<usize>,
     /// When the acquires of `unstarted` stop trying.
     try_until: Instant,
     last_failure: Option<FailedPart>,
@@ -140,12 +165,12 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
     /// Orders the locks, and makes their settlement. Fails if there are no random numbers.
     fn new(
         locks: &'a [Lock<R>],
+        clock: &'a CallClock<'a, R>,
         max_wait: Duration,
         is_limit: bool,
         without_time: AcquireMode,
         logged: &'a LoggedCauses,
     ) -> Result<Self, PartError> {
-        debug_assert!(!locks.is_empty(), "`Locks::check` refuses an empty list");
         let first = &locks[0];
 
         // The result does not depend on this order, but all clients should have the same one, as
@@ -154,24 +179,23 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
         let mut order: Vec<usize> = (0..locks.len()).collect();
         order.sort_by_key(|part| locks[*part].sort_key());
 
-        let clock = first.runtime();
-        let begun = clock.now();
+        let begun = clock.begun();
         let deadline = begun.saturating_add(max_wait);
-        let seed =
-            random_seed(clock).map_err(|error| PartError::new(0, first.resource(), error))?;
+        let seed = random_seed(first.runtime())
+            .map_err(|error| PartError::new(0, first.resource(), error))?;
 
         Ok(Self {
             settlement: settlement(locks, &order, deadline, seed),
             locks,
             order,
             clock,
-            begun,
             deadline,
             time_limit: is_limit.then_some(max_wait),
             without_time,
             logged,
             leases: locks.iter().map(|_| None).collect(),
             unstarted: VecDeque::new(),
+            running: BTreeSet::new(),
             try_until: begun,
             last_failure: None,
         })
@@ -198,7 +222,38 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
             }
         }
 
-        self.settlement.start(self.begun)
+        self.settlement.start(self.clock.begun())
+    }
+
+    /// Resolves to the running acquires whose servers pause, if the call holds a lease meanwhile.
+    async fn paused_parts(&self) -> BTreeSet<usize> {
+        let runtime = self.locks[0].runtime();
+        let is_paused = |rank: &usize| {
+            let lock = &self.locks[self.order[*rank]];
+            lock.pauses().is_paused(lock.runtime().now())
+        };
+
+        while self.leases.iter().any(Option::is_some) {
+            let next_check = runtime.now().saturating_add(POLL_INTERVAL);
+            if timeout::sleep_in_task(runtime, next_check).await.is_err() {
+                break;
+            }
+
+            let paused: BTreeSet<_> = self.running.iter().copied().filter(is_paused).collect();
+            if !paused.is_empty() {
+                return paused;
+            }
+        }
+        pending().await
+    }
+
+    /// Asks for all parts again after a pause, but for those whose acquires have started.
+    fn restart(&mut self) {
+        let now = self.clock.now();
+        self.settlement.restart(now);
+
+        let ranks = (0..self.locks.len()).filter(|rank| !self.running.contains(rank));
+        self.schedule(ranks.collect(), now);
     }
 
     fn schedule(&mut self, ranks: VecDeque<usize>, until: Instant) {
@@ -208,9 +263,10 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
 
     /// Returns a future that acquires one lock, and resolves to its rank and the result.
     fn acquire(
-        &self,
+        &mut self,
         rank: usize,
     ) -> impl Future<Output = (usize, Result<Lease<R>, Error>)> + use<'a, R> {
+        self.running.insert(rank);
         let lock = &self.locks[self.order[rank]];
         let now = self.clock.now();
 
@@ -222,7 +278,7 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
         };
 
         // Each manager has a clock of its own, so the start of the call is converted.
-        let elapsed = now.saturating_since(self.begun);
+        let elapsed = now.saturating_since(self.clock.begun());
         let begun = lock.runtime().now().saturating_sub(elapsed);
 
         let acquire = lock.acquire_part(mode, self.time_limit, begun, self.logged);
@@ -236,6 +292,7 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
         result: Result<Lease<R>, Error>,
     ) -> Result<SettlementStep, PartError> {
         let part = self.order[rank];
+        self.running.remove(&rank);
 
         match result {
             Ok(lease) => {

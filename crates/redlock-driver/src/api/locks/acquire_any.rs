@@ -23,11 +23,11 @@ use redlock_core::{Config, ConfigError, Error, Instant, NotAcquired, NotAcquired
 
 use crate::api::lease::Lease;
 use crate::api::lock::Lock;
-use crate::api::lock::guard_retry::waited_in_vain;
 use crate::lease::LoggedCauses;
-use crate::runtime::{Runtime, timeout};
+use crate::runtime::Runtime;
 use crate::wait::{
-    AcquireMode, MAX_LINES, MOMENT, PoolAttempt, PoolKey, PoolLoad, PoolMember, Precedence, Start,
+    AcquireMode, CallClock, MAX_LINES, MOMENT, PoolAttempt, PoolKey, PoolLoad, PoolMember,
+    Precedence, Start,
 };
 
 /// One call of an [`AnyLock`](super::AnyLock).
@@ -38,7 +38,7 @@ pub(super) struct Choice<'a, R> {
     pub(super) config: &'a Config,
     pub(super) runtime: &'a R,
     pub(super) mode: AcquireMode,
-    pub(super) begun: Instant,
+    pub(super) clock: CallClock<'a, R>,
     pub(super) seed: u64,
     pub(super) logged: &'a LoggedCauses,
 }
@@ -65,7 +65,7 @@ impl<R: Runtime> Choice<'_, R> {
             // continues the series, so the key is cached: each lock is asked once at most.
             let mut locks = self.shuffled();
             locks.sort_by_cached_key(|lock| {
-                let precedence = lock.try_continue_series(self.begun);
+                let precedence = lock.try_continue_series(self.clock.begun());
                 precedence == Precedence::Others
             });
 
@@ -95,29 +95,22 @@ impl<R: Runtime> Choice<'_, R> {
         let max_wait = self.max_wait();
         let will_wait = !max_wait.is_zero();
 
-        // If clients split the votes of the nodes, none gets the resource. `Attempts` settles that,
-        // which is needless if the caller waits afterwards, or has many other resources.
-        let mode = match self.mode {
-            AcquireMode::Attempts if !will_wait && locks.len() <= MAX_LINES => self.mode,
-            _ => AcquireMode::Once,
-        };
-
         let mut failures = Failures::default();
         for lock in locks {
             if will_wait {
-                let precedence = lock.try_continue_series(self.begun);
+                let precedence = lock.try_continue_series(self.clock.begun());
                 if precedence == Precedence::Others {
                     continue;
                 }
             }
 
-            let failure = match self.acquire_part(lock, mode).await {
+            let failure = match self.acquire_part(lock, AcquireMode::Once).await {
                 Ok(lease) => return Ok(FirstPass::Acquired(lease)),
                 Err(Error::NotAcquired(failure)) => failure,
                 Err(error) => return Err(error),
             };
 
-            let is_late = will_wait && self.elapsed() >= max_wait / 2;
+            let is_late = will_wait && self.clock.elapsed() >= max_wait / 2;
             let must_stop = is_late || is_common(lock, &failure);
             failures.add(failure);
             if must_stop {
@@ -141,7 +134,7 @@ impl<R: Runtime> Choice<'_, R> {
         // resources. So only the earliest callers of the pool (its *front*) do. A caller that has
         // not got there when its time is nearly over searches instead.
         let member = self.join(None);
-        let timeout = timeout::sleep_in_task(self.runtime, self.last_attempt_at());
+        let timeout = self.clock.sleep_until(self.last_attempt_at());
         let has_timed_out = matches!(
             select(pin!(member.reach_front()), pin!(timeout)).await,
             Either::Right(_)
@@ -152,7 +145,7 @@ impl<R: Runtime> Choice<'_, R> {
 
         let mode = match self.mode {
             AcquireMode::Within(max_wait) => {
-                AcquireMode::Within(max_wait.saturating_sub(self.elapsed()))
+                AcquireMode::Within(max_wait.saturating_sub(self.clock.elapsed()))
             }
             mode => mode,
         };
@@ -176,7 +169,7 @@ impl<R: Runtime> Choice<'_, R> {
         // `limit` ends them. Otherwise they end in time by themselves. If each resource was
         // skipped, there is no failure to report yet, so they also run to their end.
         match first_failure {
-            Some(failure) if self.elapsed() > self.max_wait() => {
+            Some(failure) if self.clock.elapsed() > self.max_wait() => {
                 match select(pin!(self.limit()), pin!(first_lease)).await {
                     Either::Left(_) => Err(failure.into()),
                     Either::Right((acquired, _)) => acquired,
@@ -191,14 +184,19 @@ impl<R: Runtime> Choice<'_, R> {
     async fn wait_in_pool(&self) -> Result<Lease<R>, Error> {
         let recent = &self.locks[0].acquirer().context().recent;
         let start = match self.line() {
-            Some(line) => recent.on_pool_caller(line, self.begun, self.config.retry_delay()),
+            Some(line) => {
+                recent.on_pool_caller(line, self.clock.begun(), self.config.retry_delay())
+            }
             None => None,
         };
         let member = self.join(start.as_ref());
 
         if start == Some(Start::AfterMoment) {
             // Without a runtime, the search fails too.
-            let _ = timeout::sleep_in_task(self.runtime, self.begun.saturating_add(MOMENT)).await;
+            let _ = self
+                .clock
+                .sleep_until(self.clock.begun().saturating_add(MOMENT))
+                .await;
         }
 
         let acquired = self.search(&member).await;
@@ -212,13 +210,13 @@ impl<R: Runtime> Choice<'_, R> {
     /// attempts have ended. After the later [`limit`](Self::limit), it does not wait for them.
     async fn search(&self, member: &PoolMember<'_>) -> Result<Lease<R>, Error> {
         let mut attempts = FuturesUnordered::new();
-        let deadline = self.begun.saturating_add(self.max_wait());
-        let mut deadline = pin!(maybe_done(timeout::sleep_in_task(self.runtime, deadline)));
+        let deadline = self.clock.begun().saturating_add(self.max_wait());
+        let mut deadline = pin!(maybe_done(self.clock.sleep_until(deadline)));
         let mut limit = pin!(maybe_done(self.limit()));
 
         // While a search watches its resources, it seldom asks the nodes. So it makes one more
         // attempt before this caller's deadline, and the error is up to date.
-        let timer = timeout::sleep_in_task(self.runtime, self.last_attempt_at());
+        let timer = self.clock.sleep_until(self.last_attempt_at());
         let mut request_last_attempt = pin!(timer.map(|_| member.try_one_more()).fuse());
 
         // How many attempts have failed since the caller last had to wait for one.
@@ -308,7 +306,8 @@ impl<R: Runtime> Choice<'_, R> {
         lock: &'a Lock<R>,
         mode: AcquireMode,
     ) -> impl Future<Output = Result<Lease<R>, Error>> {
-        lock.acquire_part(mode, self.mode.limit(), self.begun, self.logged)
+        let begun = self.runtime.now().saturating_sub(self.clock.elapsed());
+        lock.acquire_part(mode, self.mode.limit(), begun, self.logged)
     }
 
     /// Returns the lease that ends a search after `failed` attempts, and notes what the next caller
@@ -355,7 +354,8 @@ impl<R: Runtime> Choice<'_, R> {
 
     /// Returns the last instant at which an attempt has time for its replies.
     fn last_attempt_at(&self) -> Instant {
-        self.begun
+        self.clock
+            .begun()
             .saturating_add(AcquireMode::Within(self.max_wait()).max_permit_wait(self.config))
     }
 
@@ -369,16 +369,13 @@ impl<R: Runtime> Choice<'_, R> {
         }
 
         let limit = self
-            .begun
+            .clock
+            .begun()
             .saturating_add(max_wait)
             .saturating_add(self.config.operation_timeout());
 
         // Without a runtime, the acquires fail too.
-        let _ = timeout::sleep_in_task(self.runtime, limit).await;
-    }
-
-    fn elapsed(&self) -> Duration {
-        self.runtime.now().saturating_since(self.begun)
+        let _ = self.clock.sleep_until(limit).await;
     }
 
     /// The locks in random order, so that callers do not all ask for the same resource first.
@@ -400,6 +397,15 @@ const fn max_concurrent_attempts(failed: usize, is_past_deadline: bool) -> usize
     }
 }
 
+/// Turns the failure of one attempt into that of a wait.
+fn waited_in_vain(mut failure: NotAcquired) -> NotAcquired {
+    let seen = failure.quorum.obstacle();
+    if failure.reason == seen.into() {
+        failure.reason = NotAcquiredReason::WaitedInVain { seen };
+    }
+    failure
+}
+
 /// Whether the other resources would fail alike, because they have the same nodes.
 fn is_common<R: Runtime>(lock: &Lock<R>, failure: &NotAcquired) -> bool {
     failure.is_unreachable() && !lock.is_on_cluster()
@@ -416,8 +422,12 @@ impl Failures {
     fn add(&mut self, failure: NotAcquired) {
         // Another resource may become free, unless all keys are without an expiry.
         let says_less = failure.reason == NotAcquiredReason::NeverExpires;
+        // Only a failure with some votes shows that the vote may have been split.
+        let has_fewer_votes = |other: &NotAcquired| {
+            failure.is_taken() && failure.quorum.succeeded < other.quorum.succeeded
+        };
         let must_report = match &self.reported {
-            Some(reported) => reported.is_taken() && !says_less,
+            Some(reported) => reported.is_taken() && !says_less && !has_fewer_votes(reported),
             None => true,
         };
 

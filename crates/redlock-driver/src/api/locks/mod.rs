@@ -7,10 +7,10 @@ mod leases;
 pub mod parts;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, slice};
 
 use redlock_core::{AlreadyHeld, ConfigError, Error, printable};
 use thiserror::Error as ThisError;
@@ -18,8 +18,8 @@ use thiserror::Error as ThisError;
 pub use self::any::AnyLock;
 pub use self::leases::Leases;
 use crate::api::lock::Lock;
-use crate::api::lock::failover_retry::across_failover;
-use crate::api::lock::guard_retry::across_restart_guard;
+use crate::api::lock::repeat::Repeated;
+use crate::api::lock::repeat_rules::Try;
 use crate::lease::LoggedCauses;
 use crate::runtime::{Runtime, cooperative};
 use crate::wait::AcquireMode;
@@ -89,20 +89,32 @@ impl<R: Runtime> Locks<R> {
     /// [`Error::FencingUnsupported`]: redlock_core::Error::FencingUnsupported
     pub async fn acquire(&self) -> Result<Leases<R>, PartError> {
         let max_wait = self.max_retry_time();
-
-        // Without time to wait in a line, each part settles a split vote by itself.
-        let mode = if max_wait.is_zero() {
-            AcquireMode::Attempts
-        } else {
-            AcquireMode::Once
-        };
-
         let logged = LoggedCauses::default();
         let is_limit = false;
-        let acquire = || self.acquire_in(max_wait, is_limit, mode, &logged);
-        across_failover(&self.parts, |failed: &PartError| &failed.error, acquire)
-            .await
-            .inspect_err(|failed| self.count_error(failed))
+        let make_try = |next: Try| {
+            let without_time = if max_wait.is_zero() {
+                next.mode()
+            } else {
+                AcquireMode::Once
+            };
+            self.acquire_in(max_wait, is_limit, without_time, &logged)
+        };
+
+        // A call that waits in a line has settled a split vote there.
+        let contended = |failed: &PartError| match self.parts.get(failed.part) {
+            Some(part) if max_wait.is_zero() => slice::from_ref(part),
+            _ => &[],
+        };
+        let call = Repeated {
+            locks: &self.parts,
+            stall_limit: Duration::ZERO,
+        };
+        self.counted(call.run(
+            |failed: &mut PartError| &mut failed.error,
+            contended,
+            make_try,
+        ))
+        .await
     }
 
     /// Acquires all leases with one attempt for each.
@@ -130,9 +142,8 @@ impl<R: Runtime> Locks<R> {
     pub async fn acquire_within(&self, patience: Duration) -> Result<Leases<R>, PartError> {
         let logged = LoggedCauses::default();
         let is_limit = !patience.is_zero();
-        self.acquire_in(patience, is_limit, AcquireMode::Once, &logged)
+        self.counted(self.acquire_in(patience, is_limit, AcquireMode::Once, &logged))
             .await
-            .inspect_err(|failed| self.count_error(failed))
     }
 
     /// Returns the longest time that one of the locks would pause between all its attempts.
@@ -146,14 +157,25 @@ impl<R: Runtime> Locks<R> {
         times.max().unwrap_or_default()
     }
 
-    fn count_error(&self, failed: &PartError) {
-        if let Some(first) = self.parts.first() {
-            first.count_error(&failed.error);
+    /// Counts the time and the error of a call at the manager of the first lock.
+    async fn counted(
+        &self,
+        call: impl Future<Output = Result<Leases<R>, PartError>>,
+    ) -> Result<Leases<R>, PartError> {
+        let begun = self
+            .parts
+            .first()
+            .map(|first| (first, first.runtime().now()));
+        let acquired = call.await;
+
+        if let Some((first, begun)) = begun {
+            first.count_call(begun, acquired.as_ref().err().map(|failed| &failed.error));
         }
+        acquired
     }
 
-    /// Checks the locks, acquires all of them, and counts the wait at the manager of the first. A
-    /// part that has no time left to wait is acquired in the mode `without_time`.
+    /// Checks the locks, and acquires all of them. A part that has no time left to wait is acquired
+    /// in the mode `without_time`.
     async fn acquire_in(
         &self,
         max_wait: Duration,
@@ -163,28 +185,7 @@ impl<R: Runtime> Locks<R> {
     ) -> Result<Leases<R>, PartError> {
         let call = pin!(async {
             self.check()?;
-
-            let first = &self.parts[0];
-            let begun = first.runtime().now();
-            let acquire = |mode| {
-                let time_left = match mode {
-                    AcquireMode::Within(time_left) => time_left,
-                    AcquireMode::Once | AcquireMode::Attempts => Duration::ZERO,
-                };
-                acquire_all::acquire_all(&self.parts, time_left, is_limit, without_time, logged)
-            };
-            let mode = AcquireMode::Within(max_wait);
-            let acquired = across_restart_guard(
-                &self.parts,
-                mode,
-                is_limit.then_some(max_wait),
-                |failed: &mut PartError| &mut failed.error,
-                acquire,
-            )
-            .await;
-
-            first.count_wait(begun, acquired.as_ref().err().map(|failed| &failed.error));
-            acquired
+            acquire_all::acquire_all(&self.parts, max_wait, is_limit, without_time, logged).await
         });
 
         cooperative(call).await

@@ -26,7 +26,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant};
 use super::batch_rules::{CallBatch, CallReply, IdAndPayload, QueueCall, max_calls_per_batch};
 use super::in_flight_rules::{LinkEstimate, Window};
 use super::script::ScriptCall;
-use super::send::{DeferredBatch, EndedBatch, SentBatch, send_batch};
+use super::send::{EndedBatch, SentBatch, UnacknowledgedBatch, send_batch};
 use crate::node::Node;
 use crate::runtime::{Runtime, fork, lock};
 
@@ -159,14 +159,14 @@ impl QueueCalls {
             };
             drop(waiting);
 
-            let mut has_deferred = false;
+            let mut has_unacknowledged = false;
             while let Poll::Ready(Some(batch)) = in_flight.poll_next_unpin(cx) {
                 match batch {
                     SentBatch::Ended(ended) => sent.on_ended(ended, backlog, runtime.now()),
-                    SentBatch::Deferred(deferred) => {
-                        has_deferred = true;
-                        sent.on_deferred(&deferred, runtime.now());
-                        unconfirmed.push(deferred.confirm(runtime, node));
+                    SentBatch::Unacknowledged(unacknowledged) => {
+                        has_unacknowledged = true;
+                        sent.on_unacknowledged(&unacknowledged, runtime.now());
+                        unconfirmed.push(unacknowledged.confirm(runtime, node));
                     }
                 }
             }
@@ -182,7 +182,7 @@ impl QueueCalls {
             // the room that replies have freed, or if replies are left to deliver.
             let has_more_to_do = sent.has_several_callers || is_full || !sent.ended.is_empty();
             has_yielded = woken_callers > 0 && has_more_to_do;
-            if has_yielded || (has_deferred && is_full) {
+            if has_yielded || (has_unacknowledged && is_full) {
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
@@ -277,10 +277,10 @@ impl SentBatches {
 
     /// Adapts the window to a batch that the server has executed, and frees its room. Otherwise a
     /// replica that lags would limit the calls to one window in that time.
-    fn on_deferred(&mut self, deferred: &DeferredBatch<'_>, now: Instant) {
-        let took = now.saturating_since(deferred.sent_at);
-        self.window.on_reply(deferred.batch.flight, took);
-        self.window.free(deferred.batch.flight);
+    fn on_unacknowledged(&mut self, unacknowledged: &UnacknowledgedBatch<'_>, now: Instant) {
+        let took = now.saturating_since(unacknowledged.sent_at);
+        self.window.on_reply(unacknowledged.batch.flight, took);
+        self.window.free(unacknowledged.batch.flight);
         self.last_reply_at = Some(now);
     }
 

@@ -1,4 +1,5 @@
-//! Receives what becomes of one script of a queue: first perhaps a deferral, and then the reply.
+//! Receives what becomes of one script of a queue: first perhaps that it is unacknowledged, and then
+//! the reply.
 
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
@@ -17,19 +18,19 @@ pub(super) struct PendingScript<'a> {
     /// `None` once the request has ended.
     id: Option<RequestId>,
     reply: oneshot::Receiver<Result<Reply, Fault>>,
-    deferral: oneshot::Receiver<Cause>,
+    ack_wait: oneshot::Receiver<Cause>,
 }
 
 /// What a node says about a script.
 pub(super) enum ScriptEvent {
     Ended(Result<Reply, Fault>),
     /// The server has executed it, and the reply waits for the replica that the cause names.
-    Deferred(Cause),
+    Unacknowledged(Cause),
 }
 
 struct ScriptSink {
     reply: Mutex<Option<oneshot::Sender<Result<Reply, Fault>>>>,
-    deferral: Mutex<Option<oneshot::Sender<Cause>>>,
+    ack_wait: Mutex<Option<oneshot::Sender<Cause>>>,
 }
 
 impl<'a> PendingScript<'a> {
@@ -39,10 +40,10 @@ impl<'a> PendingScript<'a> {
     /// The request was not sent, because no runtime runs here.
     pub(super) fn send(node: &'a Node, now: Instant, request: &Request) -> Result<Self, Fault> {
         let (reply_sender, reply) = oneshot::channel();
-        let (deferral_sender, deferral) = oneshot::channel();
+        let (ack_wait_sender, ack_wait) = oneshot::channel();
         let sink = Arc::new(ScriptSink {
             reply: Mutex::new(Some(reply_sender)),
-            deferral: Mutex::new(Some(deferral_sender)),
+            ack_wait: Mutex::new(Some(ack_wait_sender)),
         });
 
         let options = request.details.as_ref().map(|details| details.options);
@@ -53,18 +54,18 @@ impl<'a> PendingScript<'a> {
             node,
             id: Some(id),
             reply,
-            deferral,
+            ack_wait,
         })
     }
 
-    /// Polls for the deferral, which comes once at most, or for the reply.
+    /// Polls for the news that it is unacknowledged, which comes once at most, or for the reply.
     pub(super) fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<ScriptEvent> {
         if let Poll::Ready(reply) = self.poll_reply(cx) {
             return Poll::Ready(ScriptEvent::Ended(reply));
         }
 
-        match self.deferral.poll_unpin(cx) {
-            Poll::Ready(Ok(cause)) => Poll::Ready(ScriptEvent::Deferred(cause)),
+        match self.ack_wait.poll_unpin(cx) {
+            Poll::Ready(Ok(cause)) => Poll::Ready(ScriptEvent::Unacknowledged(cause)),
             Poll::Ready(Err(oneshot::Canceled)) | Poll::Pending => Poll::Pending,
         }
     }
@@ -93,8 +94,8 @@ impl ReplySink for ScriptSink {
         usize::from(sender.is_some_and(|sender| sender.send(reply).is_ok()))
     }
 
-    fn on_deferred(self: Arc<Self>, _: Instant, _: CommandId, cause: Cause) {
-        let sender = lock(&self.deferral).take();
+    fn on_unacknowledged(self: Arc<Self>, _: Instant, _: CommandId, cause: Cause) {
+        let sender = lock(&self.ack_wait).take();
         if let Some(sender) = sender {
             // The call may have ended meanwhile.
             let _ = sender.send(cause);

@@ -380,8 +380,7 @@ fn replicas_behind(replication: &Replication) -> Vec<String> {
 
     for replica in &replication.online {
         let has_no_offset = replica.offset == 0 && has_written;
-        let silence = replica.silence.unwrap_or_default();
-        if has_no_offset || silence > Duration::from_secs(2) {
+        if has_no_offset || replica.is_silent() {
             behind.push(replica.address.to_string());
         }
     }

@@ -143,7 +143,7 @@ pub enum QueueScript {
     Update,
     Claim,
     Prolong,
-    Probe,
+    KeyCheck,
     Complete,
     GiveBack,
     Backlog,

@@ -5,10 +5,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{CommandId, Instant, quorum};
+use redlock_core::{CommandId, Fault, Instant, Reply, quorum};
 
 use crate::lease::window::{LateAttempt, SharedWindow, SlotEnd, WaitKey, WindowSlot, WindowWaiter};
-use crate::runtime::lock;
 
 /// Where the last attempt of a lease is in the window.
 ///
@@ -26,7 +25,7 @@ pub(crate) struct Admission {
 enum AdmissionState {
     #[default]
     Outside,
-    /// With the end of the window's pause, if the lease has met one.
+    /// With the time at which to ask again, if the lease has room that it cannot use yet.
     Waiting(SharedWindow, WaitKey, Option<Instant>),
     Inside(SharedWindow, WindowSlot, AwaitedReplies),
 }
@@ -37,7 +36,8 @@ struct AwaitedReplies {
     commands: Range<u64>,
     replies: usize,
     faults: usize,
-    deferred: Vec<CommandId>,
+    has_met_pause: bool,
+    unacknowledged: Vec<CommandId>,
     may_stay_open: bool,
 }
 
@@ -66,7 +66,7 @@ impl Admission {
         // The last attempt may have ended before its replies.
         self.leave(now, SlotEnd::NoReply);
 
-        let mut window = lock(&shared);
+        let mut window = shared.lock();
         if let Some(slot) = window.try_enter(now, timeout) {
             drop(window);
             self.state = AdmissionState::Inside(shared, slot, AwaitedReplies::default());
@@ -76,22 +76,38 @@ impl Admission {
         let (call_begun, lease) = waiter();
         let key = window.wait(call_begun, lease);
 
-        // In a pause, there may be no attempt in flight that would pass its room on.
+        // There may be no attempt in flight that would pass its room on.
         self.admitted.extend(window.pop_admitted(now));
         drop(window);
         self.state = AdmissionState::Waiting(shared, key, None);
         false
     }
 
+    /// Waits in the window with an attempt that a pause of the nodes has refused.
+    pub(crate) fn wait_in_pause(
+        &mut self,
+        now: Instant,
+        shared: SharedWindow,
+        (call_begun, lease): (Instant, Arc<dyn WindowWaiter>),
+    ) {
+        self.leave(now, SlotEnd::Paused);
+
+        let mut window = shared.lock();
+        let key = window.wait_in_pause(now, call_begun, lease);
+        self.admitted.extend(window.pop_admitted(now));
+        drop(window);
+        self.state = AdmissionState::Waiting(shared, key, None);
+    }
+
     /// Enters the window if room is reserved for the attempt that waits. Returns whether it was.
     pub(crate) fn enter_if_admitted(&mut self, now: Instant, timeout: Duration) -> bool {
-        let AdmissionState::Waiting(shared, key, end_of_pause) = &mut self.state else {
+        let AdmissionState::Waiting(shared, key, due_at) = &mut self.state else {
             return false;
         };
 
-        let mut window = lock(shared);
+        let mut window = shared.lock();
         let Some(slot) = window.take_reserved(*key, now, timeout) else {
-            *end_of_pause = window.end_of_pause(now, timeout);
+            *due_at = window.due_at(*key, now, timeout);
             return false;
         };
         drop(window);
@@ -111,42 +127,44 @@ impl Admission {
 
     /// Takes the result of any command of the lease, and leaves the window if it ends the attempt.
     #[inline]
-    pub(crate) fn on_result(&mut self, now: Instant, id: CommandId, is_reply: bool) {
+    pub(crate) fn on_result(&mut self, now: Instant, id: CommandId, result: &Result<Reply, Fault>) {
         if let Some(timed_out) = &mut self.timed_out
-            && let Some(end) = timed_out.awaited.count(id, is_reply)
+            && let Some(end) = timed_out.awaited.count(id, result)
         {
             if matches!(end, SlotEnd::Replied) {
-                lock(&timed_out.window).on_late_reply(now, timed_out.attempt);
+                timed_out
+                    .window
+                    .lock()
+                    .on_late_reply(now, timed_out.attempt);
             }
             self.timed_out = None;
         }
 
         if let AdmissionState::Inside(_, _, awaited) = &mut self.state
-            && let Some(end) = awaited.count(id, is_reply)
+            && let Some(end) = awaited.count(id, result)
         {
             self.leave(now, end);
         }
     }
 
     /// Counts a command whose reply waits for a replica as answered. Its reply then counts for nothing.
-    pub(crate) fn on_deferred(&mut self, now: Instant, id: CommandId) {
-        let is_reply = true;
-        self.on_result(now, id, is_reply);
+    pub(crate) fn on_unacknowledged(&mut self, now: Instant, id: CommandId) {
+        self.on_result(now, id, &Ok(Reply::Ok));
 
         if let Some(timed_out) = &mut self.timed_out {
-            timed_out.awaited.deferred.push(id);
+            timed_out.awaited.unacknowledged.push(id);
         }
         if let AdmissionState::Inside(_, _, awaited) = &mut self.state {
-            awaited.deferred.push(id);
+            awaited.unacknowledged.push(id);
         }
     }
 
-    /// Returns when [`on_timeout`](Self::on_timeout) is due, or a pause ends.
+    /// Returns when [`on_timeout`](Self::on_timeout) or [`enter_if_admitted`](Self::enter_if_admitted) is due.
     #[inline]
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match &self.state {
             AdmissionState::Inside(_, slot, _) => Some(slot.deadline()),
-            AdmissionState::Waiting(_, _, end_of_pause) => *end_of_pause,
+            AdmissionState::Waiting(_, _, due_at) => *due_at,
             AdmissionState::Outside => None,
         }
     }
@@ -178,7 +196,7 @@ impl Admission {
     /// HTTP request.
     pub(crate) fn on_abandoned(&self, now: Instant, timeout: Duration) {
         if let AdmissionState::Waiting(shared, ..) = &self.state {
-            lock(shared).prefer_newest(now, timeout);
+            shared.lock().prefer_newest(now, timeout);
         }
     }
 
@@ -197,11 +215,11 @@ impl Admission {
         match &state {
             AdmissionState::Outside => return,
             AdmissionState::Waiting(shared, key, _) => {
-                window = lock(shared);
+                window = shared.lock();
                 window.cancel(*key);
             }
             AdmissionState::Inside(shared, slot, _) => {
-                window = lock(shared);
+                window = shared.lock();
                 window.leave(now, *slot, end);
             }
         }
@@ -233,18 +251,24 @@ impl Drop for AdmittedLeases {
 impl AwaitedReplies {
     /// Counts a result. Returns how the attempt ends, if this decides it.
     #[inline]
-    fn count(&mut self, id: CommandId, is_reply: bool) -> Option<SlotEnd> {
-        if !self.commands.contains(&id.get()) || self.deferred.contains(&id) {
+    fn count(&mut self, id: CommandId, result: &Result<Reply, Fault>) -> Option<SlotEnd> {
+        if !self.commands.contains(&id.get()) || self.unacknowledged.contains(&id) {
             return None;
         }
 
         let nodes = (self.commands.end - self.commands.start) as usize;
-        if is_reply {
+        let Err(fault) = result else {
             self.replies += 1;
-            (self.replies >= quorum(nodes)).then_some(SlotEnd::Replied)
+            return (self.replies >= quorum(nodes)).then_some(SlotEnd::Replied);
+        };
+
+        self.faults += 1;
+        self.has_met_pause |= fault.cause().problem().is_pause();
+        let end = if self.has_met_pause {
+            SlotEnd::Paused
         } else {
-            self.faults += 1;
-            (self.faults > nodes - quorum(nodes)).then_some(SlotEnd::NoReply)
-        }
+            SlotEnd::NoReply
+        };
+        (self.faults > nodes - quorum(nodes)).then_some(end)
     }
 }

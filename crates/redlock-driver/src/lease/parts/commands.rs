@@ -12,7 +12,7 @@ use crate::request::{Request, RequestId};
 ///
 /// - Only the last command to a node has [`LeaseCommand::acquires`], because a later one may store
 ///   the token.
-/// - Unsent requests keep the order in which they were deferred.
+/// - Unsent requests keep the order in which they were queued.
 pub(crate) struct LeaseCommands {
     in_flight: Vec<InFlight>,
     /// Requests that can be sent only within a task of the runtime, because the node has to start a
@@ -112,7 +112,7 @@ impl LeaseCommands {
     }
 
     /// Keeps a request until a task of the runtime sends it.
-    pub(crate) fn defer(&mut self, request: Request) {
+    pub(crate) fn queue(&mut self, request: Request) {
         self.unsent.push(request);
     }
 

@@ -14,7 +14,7 @@ mod rules;
 mod size_rules;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 pub(crate) use self::read_slot::ReadSlot;
 use self::rules::AcquireWindow;
@@ -22,6 +22,7 @@ pub(super) use self::rules::{SlotEnd, WaitKey, WindowSlot};
 pub(super) use self::size_rules::LateAttempt;
 use crate::node::Node;
 use crate::runtime::lock;
+use crate::wait::PauseLog;
 
 /// A lease or a read, as the window sees it.
 pub(crate) trait WindowWaiter: Send + Sync {
@@ -30,7 +31,23 @@ pub(crate) trait WindowWaiter: Send + Sync {
 }
 
 /// A window that the leases of a manager share. They lock it under their own mutex.
-pub(super) type SharedWindow = Arc<Mutex<AcquireWindow<Arc<dyn WindowWaiter>>>>;
+pub(super) type SharedWindow = Arc<Window>;
+
+pub(crate) struct Window {
+    rules: Mutex<AcquireWindow<Arc<dyn WindowWaiter>>>,
+    pauses: Arc<PauseLog>,
+}
+
+impl Window {
+    #[inline]
+    pub(super) fn lock(&self) -> MutexGuard<'_, AcquireWindow<Arc<dyn WindowWaiter>>> {
+        lock(&self.rules)
+    }
+
+    pub(super) const fn pauses(&self) -> &Arc<PauseLog> {
+        &self.pauses
+    }
+}
 
 /// The windows of a manager.
 pub(super) struct Windows {
@@ -60,6 +77,11 @@ impl Windows {
         Arc::clone(&self.main)
     }
 
+    /// Returns the log that has the pauses of all primaries.
+    pub(super) fn all_pauses(&self) -> &Arc<PauseLog> {
+        self.main.pauses()
+    }
+
     fn of_shard(&self, primary: Arc<str>) -> SharedWindow {
         let mut shards = lock(&self.shards);
         if shards.len() > MAX_SHARDS {
@@ -71,7 +93,10 @@ impl Windows {
 }
 
 fn new_window() -> SharedWindow {
-    Arc::new(Mutex::new(AcquireWindow::new()))
+    Arc::new(Window {
+        rules: Mutex::new(AcquireWindow::new()),
+        pauses: Arc::default(),
+    })
 }
 
 /// With more windows than this, the unused ones are removed, because primaries come and go.

@@ -10,7 +10,7 @@ use futures_util::task::AtomicWaker;
 use redlock_core::Instant;
 
 use super::{SharedWindow, SlotEnd, WaitKey, WindowSlot, WindowWaiter};
-use crate::runtime::{Runtime, lock, timeout};
+use crate::runtime::{Runtime, timeout};
 
 /// The place of a read in a window. Dropping it passes the room on.
 pub(crate) struct ReadSlot<'a, R: Runtime> {
@@ -45,7 +45,10 @@ impl<'a, R: Runtime> ReadSlot<'a, R> {
         if let Place::Waiting(key) = read.place {
             let room = poll_fn(|cx| {
                 waker.register(cx.waker());
-                let slot = lock(&read.window).take_reserved(key, runtime.now(), timeout);
+                let slot = read
+                    .window
+                    .lock()
+                    .take_reserved(key, runtime.now(), timeout);
                 slot.map_or(Poll::Pending, Poll::Ready)
             });
             let slot = timeout::timeout_at(runtime, now.saturating_add(timeout), room).await?;
@@ -63,7 +66,7 @@ impl<'a, R: Runtime> ReadSlot<'a, R> {
 impl<R: Runtime> Drop for ReadSlot<'_, R> {
     fn drop(&mut self) {
         let now = self.runtime.now();
-        let mut window = lock(&self.window);
+        let mut window = self.window.lock();
         match self.place {
             Place::Waiting(key) => window.cancel(key),
             Place::Inside(slot) => window.leave(now, slot, self.end),
@@ -87,7 +90,7 @@ fn enter_or_wait(
     timeout: Duration,
     waker: &Arc<AtomicWaker>,
 ) -> Place {
-    let mut window = lock(window);
+    let mut window = window.lock();
     match window.try_enter(now, timeout) {
         Some(slot) => Place::Inside(slot),
         None => Place::Waiting(window.wait(now, Arc::clone(waker) as _)),

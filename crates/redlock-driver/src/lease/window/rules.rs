@@ -7,22 +7,30 @@ use std::time::Duration;
 use redlock_core::Instant;
 
 use super::size_rules::{LateAttempt, Sample, WindowSize};
+use crate::request::POLL_INTERVAL;
 
 /// The attempts of a manager that are in flight to one server, and the leases `L` that wait.
 ///
 /// Each lease waits once at most, and no longer than its caller.
+///
+/// Of the leases that a pause of the nodes has refused, only one tries again: the *poller*. When the
+/// pause is over, the others wait for room in the order of their calls.
 pub(crate) struct AcquireWindow<L> {
     size: WindowSize,
     /// Includes the attempts that are admitted, and that their leases have not sent yet.
     in_flight: usize,
     waiting: BTreeMap<WaitKey, L>,
+    paused: BTreeMap<WaitKey, L>,
+    /// Set from the admission of the poller until its attempt ends.
+    poller: Option<WaitKey>,
+    next_poll: Instant,
     last_number: u64,
     /// How many leases have got room after a wait.
     admitted: u64,
     /// Until then, most of the room goes to the newest calls.
     newest_first_until: Instant,
-    /// The last time in which no attempt is sent.
-    pause: Range<Instant>,
+    /// The last time in which no attempt is sent, because the server stays late.
+    hold_off: Range<Instant>,
     end_of_backoff: Instant,
 }
 
@@ -40,6 +48,7 @@ pub(crate) struct WindowSlot {
     sent_at: Instant,
     timeout: Duration,
     in_flight: usize,
+    is_poll: bool,
 }
 
 /// Why an attempt leaves the window.
@@ -49,6 +58,8 @@ pub(crate) enum SlotEnd {
     Replied,
     /// Too many nodes have failed or are silent, or the lease has stopped waiting for them.
     NoReply,
+    /// Too many nodes have failed, and one of them pauses.
+    Paused,
 }
 
 impl<L> AcquireWindow<L> {
@@ -57,10 +68,13 @@ impl<L> AcquireWindow<L> {
             size: WindowSize::new(),
             in_flight: 0,
             waiting: BTreeMap::new(),
+            paused: BTreeMap::new(),
+            poller: None,
+            next_poll: Instant::EPOCH,
             last_number: 0,
             admitted: 0,
             newest_first_until: Instant::EPOCH,
-            pause: Instant::EPOCH..Instant::EPOCH,
+            hold_off: Instant::EPOCH..Instant::EPOCH,
             end_of_backoff: Instant::EPOCH,
         }
     }
@@ -68,7 +82,7 @@ impl<L> AcquireWindow<L> {
     /// Admits an attempt with this timeout, unless it has to wait.
     #[inline]
     pub(crate) fn try_enter(&mut self, now: Instant, timeout: Duration) -> Option<WindowSlot> {
-        if !self.waiting.is_empty() || self.end_of_pause(now, timeout).is_some() {
+        if !self.waiting.is_empty() || self.end_of_hold_off(now, timeout).is_some() {
             return None;
         }
 
@@ -83,19 +97,40 @@ impl<L> AcquireWindow<L> {
 
     /// Lets a lease wait until [`pop_admitted`](Self::pop_admitted) returns it.
     pub(crate) fn wait(&mut self, call_begun: Instant, lease: L) -> WaitKey {
-        self.last_number += 1;
-        let key = WaitKey {
-            call_begun,
-            number: self.last_number,
-        };
-
+        let key = self.next_key(call_begun);
         self.waiting.insert(key, lease);
         key
+    }
+
+    /// Does the same for a lease that a pause has refused just now.
+    pub(crate) fn wait_in_pause(&mut self, now: Instant, call_begun: Instant, lease: L) -> WaitKey {
+        // Other leases may be refused all the time, and must not put off the poll.
+        if self.poller.is_none() {
+            self.next_poll = now.saturating_add(POLL_INTERVAL);
+        }
+
+        let key = self.next_key(call_begun);
+        self.paused.insert(key, lease);
+        key
+    }
+
+    const fn next_key(&mut self, call_begun: Instant) -> WaitKey {
+        self.last_number += 1;
+        WaitKey {
+            call_begun,
+            number: self.last_number,
+        }
     }
 
     /// Reserves room for the next lease that waits, and returns it.
     #[inline]
     pub(crate) fn pop_admitted(&mut self, now: Instant) -> Option<L> {
+        if !self.paused.is_empty() && self.poller.is_none() {
+            let (key, lease) = self.paused.pop_first()?;
+            self.poller = Some(key);
+            self.in_flight += 1;
+            return Some(lease);
+        }
         if self.waiting.is_empty() || !self.has_room() {
             return None;
         }
@@ -120,23 +155,36 @@ impl<L> AcquireWindow<L> {
         now: Instant,
         timeout: Duration,
     ) -> Option<WindowSlot> {
-        if self.waiting.contains_key(&key) || self.end_of_pause(now, timeout).is_some() {
+        let is_waiting = self.waiting.contains_key(&key) || self.paused.contains_key(&key);
+        if is_waiting || self.due_at(key, now, timeout).is_some() {
             return None;
         }
 
         self.size.postpone_opening(now, timeout);
-        Some(self.slot(now, timeout))
+        Some(WindowSlot {
+            is_poll: self.poller == Some(key),
+            ..self.slot(now, timeout)
+        })
     }
 
-    /// Returns until when an attempt pauses. A lease with reserved room must ask again then.
+    /// Returns when a lease must ask again for the room that is reserved for it.
+    pub(crate) fn due_at(&self, key: WaitKey, now: Instant, timeout: Duration) -> Option<Instant> {
+        let awaits_poll = self.poller == Some(key) && now < self.next_poll;
+        let next_poll = awaits_poll.then_some(self.next_poll);
+        next_poll.max(self.end_of_hold_off(now, timeout))
+    }
+
     #[inline]
-    pub(crate) fn end_of_pause(&self, now: Instant, timeout: Duration) -> Option<Instant> {
-        if now >= self.pause.end {
+    fn end_of_hold_off(&self, now: Instant, timeout: Duration) -> Option<Instant> {
+        if now >= self.hold_off.end {
             return None;
         }
 
-        // A call waits for room for one of its own timeouts, and a longer pause would fail it.
-        let end = self.pause.end.min(self.pause.start.saturating_add(timeout));
+        // A call waits for room for one of its own timeouts, and a longer wait would fail it.
+        let end = self
+            .hold_off
+            .end
+            .min(self.hold_off.start.saturating_add(timeout));
         (now < end).then_some(end)
     }
 
@@ -148,7 +196,8 @@ impl<L> AcquireWindow<L> {
 
     /// Removes a lease that waits, or frees the room that is reserved for it.
     pub(crate) fn cancel(&mut self, key: WaitKey) {
-        if self.waiting.remove(&key).is_none() {
+        if self.waiting.remove(&key).is_none() && self.paused.remove(&key).is_none() {
+            self.poller.take_if(|poller| *poller == key);
             self.in_flight -= 1;
         }
     }
@@ -173,15 +222,36 @@ impl<L> AcquireWindow<L> {
                 self.prefer_newest(now, slot.timeout);
 
                 // The server may not manage even one attempt from each client in each timeout.
-                if self.size.stays_late() && now >= self.pause.end {
-                    self.pause = now..now.saturating_add(slot.timeout);
+                if self.size.stays_late() && now >= self.hold_off.end {
+                    self.hold_off = now..now.saturating_add(slot.timeout);
                 }
             }
             // While a node is down, callers gather. They must not all be sent when it is back.
-            SlotEnd::NoReply => self.size.postpone_opening(now, slot.timeout),
+            SlotEnd::NoReply | SlotEnd::Paused => self.size.postpone_opening(now, slot.timeout),
         }
 
         self.in_flight -= 1;
+        if slot.is_poll || !self.paused.is_empty() {
+            self.review_pause(now, slot, end);
+        }
+    }
+
+    /// Lets the paused leases go on if the end of this attempt shows that the pause is over.
+    #[cold]
+    fn review_pause(&mut self, now: Instant, slot: WindowSlot, end: SlotEnd) {
+        if slot.is_poll {
+            self.poller = None;
+            self.next_poll = now.saturating_add(POLL_INTERVAL);
+        }
+
+        let is_over = match end {
+            SlotEnd::Replied => true,
+            SlotEnd::NoReply => slot.is_poll,
+            SlotEnd::Paused => false,
+        };
+        if is_over {
+            self.waiting.append(&mut self.paused);
+        }
     }
 
     /// Notes the replies to an attempt that has left the window at its timeout.
@@ -209,6 +279,7 @@ impl<L> AcquireWindow<L> {
             sent_at: now,
             timeout,
             in_flight: self.in_flight,
+            is_poll: false,
         }
     }
 }
@@ -320,7 +391,7 @@ mod tests {
     #[test]
     fn wasted_attempts_cause_a_pause_of_one_timeout_at_most() {
         let mut window = after_late_rounds(true);
-        let ends = [TIMEOUT / 2, TIMEOUT * 9].map(|it| window.end_of_pause(at(2_600), it));
+        let ends = [TIMEOUT / 2, TIMEOUT * 9].map(|it| window.end_of_hold_off(at(2_600), it));
         assert_eq!(ends, [Some(at(2_750)), Some(at(3_000))]);
 
         assert_eq!(fill(&mut window, 2_999).len(), 0);

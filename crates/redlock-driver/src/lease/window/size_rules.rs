@@ -35,7 +35,7 @@ enum SizeState {
     /// An attempt has timed out. Only a few are sent, until one gets its replies in time.
     Draining,
     /// The window follows the replies, so that they come well within the timeout.
-    Adapting(Round),
+    Adapting(SampleRound),
 }
 
 /// One attempt that has ended.
@@ -73,7 +73,7 @@ enum Lateness {
 /// The sums of the samples of one window. Single ones vary too much, because replies come in
 /// batches.
 #[derive(Default)]
-struct Round {
+struct SampleRound {
     replies: u32,
     in_flight: usize,
     took: Duration,
@@ -148,7 +148,7 @@ impl WindowSize {
                 self.postpone_opening(now, sample.timeout);
             }
             SizeState::Slowed => self.size = self.size.max(sample.size_for(sample.timeout)),
-            SizeState::Draining => self.state = SizeState::Adapting(Round::default()),
+            SizeState::Draining => self.state = SizeState::Adapting(SampleRound::default()),
             SizeState::Adapting(round) => {
                 if let Some(mean) = round.add(sample) {
                     self.adapt(mean);
@@ -314,7 +314,7 @@ impl Sample {
     }
 }
 
-impl Round {
+impl SampleRound {
     /// Adds a sample. If that completes the round, returns its mean and begins the next.
     fn add(&mut self, sample: Sample) -> Option<Sample> {
         self.replies += 1;

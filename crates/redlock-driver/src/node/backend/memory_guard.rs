@@ -10,7 +10,7 @@ use redlock_core::{Fault, Instant, Problem, Reply, Token};
 use super::tasks::ReplyFuture;
 use crate::node::memory::{Guard, MemoryServer};
 use crate::request::{Request, RequestKind};
-use crate::runtime::{Runtime, lock, timeout};
+use crate::runtime::{Runtime, lock};
 
 /// Refuses acquires during the guard, tells held leases of a restart, and judges their restores.
 pub(super) struct MemoryGuard<R> {
@@ -37,7 +37,6 @@ impl<R: Runtime> MemoryGuard<R> {
         let must_wait = request.needs_open_server() && run.guard != Guard::Over;
         match request.kind {
             RequestKind::RestartWatch => self.watch(request.clone()),
-            RequestKind::GuardEnd => self.wait_for_end(),
             _ if request.is_restore() => self.restore(request, run.guard),
             _ if must_wait => self.refuse(request),
             _ => Box::pin(self.server.send(&self.runtime, request)),
@@ -64,19 +63,6 @@ impl<R: Runtime> MemoryGuard<R> {
         }))
     }
 
-    /// Replies at the end of the guard, or at once if the server cannot be reached.
-    fn wait_for_end(&self) -> ReplyFuture {
-        let runtime = self.runtime.clone();
-        let server = self.server.clone();
-
-        Box::pin(async move {
-            while let Guard::Left(time) = server.reach().guard {
-                timeout::sleep(&runtime, time).await;
-            }
-            Ok(Reply::Ok)
-        })
-    }
-
     /// Sends a restore. Its yes counts only within the guard, when no other client can have had the
     /// resource.
     fn restore(&self, request: &Request, guard: Guard) -> ReplyFuture {
@@ -99,12 +85,12 @@ impl<R: Runtime> MemoryGuard<R> {
         })
     }
 
-    /// Refuses an acquire. A probe takes its place, so that the simulated faults apply to it.
+    /// Refuses an acquire. A ping takes its place, so that the simulated faults apply to it.
     fn refuse(&self, request: &Request) -> ReplyFuture {
-        let probe = self.server.send(&self.runtime, &request.to_probe());
+        let ping = self.server.send(&self.runtime, &request.to_ping());
 
         Box::pin(async move {
-            probe.await?;
+            ping.await?;
             Err(Fault::NotExecuted(Problem::Starting.cause()))
         })
     }

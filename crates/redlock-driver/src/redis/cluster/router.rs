@@ -74,7 +74,7 @@ impl<R: Connect> ClusterConnection<R> {
             add_missing_key(&mut request);
         }
         if request.is_read() {
-            self.probe_down_shards(&request);
+            self.ping_down_shards(&request);
         }
 
         // If this is the release of an acquire without a reply, that acquire may be at any shard.
@@ -98,11 +98,11 @@ impl<R: Connect> ClusterConnection<R> {
     /// Sends a read also to the other shards that are down. A service that reports an outage may
     /// get no more requests for their keys, and would never learn that they are back. Their reply
     /// is `MOVED`.
-    fn probe_down_shards(self: &Arc<Self>, read: &Request) {
+    fn ping_down_shards(self: &Arc<Self>, read: &Request) {
         let owner = self.owner(&read.key);
         for primary in self.health.down(&self.members) {
             if primary != owner {
-                self.shard(primary).probe(read);
+                self.shard(primary).ping(read);
             }
         }
     }

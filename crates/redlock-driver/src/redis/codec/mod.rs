@@ -30,6 +30,6 @@ pub(super) use self::rejection::is_transient;
 pub(crate) use self::replication_ids::ReplicationIds;
 pub(crate) use self::reply::from_value as reply;
 pub(crate) use self::server_state::{
-    ListSource, Memory, OnlineReplica, Replication, ServerState, Support,
+    ListSource, MISSED_ACK, Memory, OnlineReplica, Replication, ServerState, Support,
 };
 pub(super) use self::syntax::Capabilities;

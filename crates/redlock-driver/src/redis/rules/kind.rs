@@ -56,21 +56,19 @@ impl<S> NodeKind<S> {
         }
     }
 
-    /// Counts the requests that are deferred or rerouted.
+    /// Counts the requests that are held or rerouted.
     #[inline]
     pub(super) fn count_entries(&self) -> usize {
         match self {
             Self::Unmanaged | Self::Standalone => 0,
-            Self::Sentinel(sentinel) => sentinel.deferred().len(),
+            Self::Sentinel(sentinel) => sentinel.held().len(),
             Self::Shard(shard) => shard.entries().len(),
         }
     }
 
     /// Returns the requests whose replies wait for evidence.
-    pub(super) fn deferred(&self) -> impl Iterator<Item = &Entry<S>> {
-        self.as_sentinel()
-            .into_iter()
-            .flat_map(SentinelState::deferred)
+    pub(super) fn held(&self) -> impl Iterator<Item = &Entry<S>> {
+        self.as_sentinel().into_iter().flat_map(SentinelState::held)
     }
 
     /// Returns the requests that are on their way to another primary.

@@ -65,8 +65,8 @@ pub(crate) enum Output {
     /// Count the replicas on a new connection, for the writes on that of this generation. Pass the
     /// result to `on_replicas_counted`.
     CountReplicas(u64),
-    /// Writes have begun to wait for a replica. Pass the result of `take_deferrals` to their callers.
-    Deferred,
+    /// Writes have begun to wait for a replica. Pass the result of `take_ack_waits` to their callers.
+    Unacknowledged,
     Notice(Notice),
     /// The server refuses `WAIT` with this error.
     WaitRefused(Cause),

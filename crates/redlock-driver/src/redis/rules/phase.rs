@@ -39,7 +39,7 @@ impl Phase {
     pub(crate) const fn may_write(&self) -> bool {
         match self {
             Self::Up => true,
-            Self::TestingIdle(test) => !test.has_probe(),
+            Self::TestingIdle(test) => !test.has_ping(),
             _ => false,
         }
     }

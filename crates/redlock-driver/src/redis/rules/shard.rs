@@ -35,10 +35,10 @@ pub(crate) struct ShardState<S> {
     was_replaced: bool,
     /// A reply since the last tick has said that slots have moved or have no primary.
     doubts_map: bool,
-    /// When the last reply has come, or the last probe was sent.
+    /// When the last reply has come, or the last ping was sent.
     last_contact: Instant,
-    /// When a probe has last got `MOVED`.
-    probe_moved_at: Option<Instant>,
+    /// When a ping has last got `MOVED`.
+    ping_moved_at: Option<Instant>,
     /// The result of the last query for the other members.
     contact: Option<ClusterContact>,
     /// From when the next one may begin. `None` while one is running.
@@ -110,7 +110,7 @@ impl<S> ShardState<S> {
             was_replaced: false,
             doubts_map: false,
             last_contact: Instant::EPOCH,
-            probe_moved_at: None,
+            ping_moved_at: None,
             contact: None,
             next_contact_query: Some(Instant::EPOCH),
         }
@@ -138,9 +138,9 @@ impl<S> ShardState<S> {
             self.doubts_map = true;
         }
 
-        let is_probe = entry.request.role == Role::Other && !entry.is_wanted();
-        if is_probe && error.code() == "MOVED" {
-            self.probe_moved_at = Some(now);
+        let is_ping = entry.request.role == Role::Other && !entry.is_wanted();
+        if is_ping && error.code() == "MOVED" {
+            self.ping_moved_at = Some(now);
         }
     }
 
@@ -290,23 +290,23 @@ impl<S> ShardState<S> {
         self.awaits_read = false;
     }
 
-    /// Returns whether the primary is to be probed because of this release. That ends when a probe
+    /// Returns whether the primary is to be pinged because of this release. That ends when a ping
     /// gets `MOVED`: the map is asked for then, and shows whether this primary is replaced.
     pub(crate) fn watches(&self, release: &RecentRelease) -> bool {
-        self.probe_moved_at
+        self.ping_moved_at
             .is_none_or(|moved_at| release.replied_at > moved_at)
     }
 
-    /// Returns a probe for the key of this release if one is due, and notes it as sent.
-    pub(crate) fn poll_probe(&mut self, now: Instant, release: &Request) -> Option<Request> {
-        if now.saturating_since(self.last_contact) < PROBE_INTERVAL {
+    /// Returns a ping for the key of this release if one is due, and notes it as sent.
+    pub(crate) fn poll_ping(&mut self, now: Instant, release: &Request) -> Option<Request> {
+        if now.saturating_since(self.last_contact) < PING_INTERVAL {
             return None;
         }
 
         self.last_contact = now;
         Some(Request {
-            deadline: now.saturating_add(PROBE_INTERVAL),
-            ..release.to_probe()
+            deadline: now.saturating_add(PING_INTERVAL),
+            ..release.to_ping()
         })
     }
 }
@@ -322,9 +322,9 @@ const MAX_SILENT_READS: u8 = 4;
 /// The pause between two queries for the other members, each of which opens connections.
 const CONTACT_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long a server with recent releases may be idle until it is probed. A cluster takes far
+/// How long a server with recent releases may be idle until it is pinged. A cluster takes far
 /// longer to replace it.
-const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const PING_INTERVAL: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
@@ -399,18 +399,18 @@ mod tests {
     }
 
     #[test]
-    fn idle_primary_is_probed_until_a_probe_is_redirected() {
+    fn idle_primary_is_pinged_until_a_ping_is_redirected() {
         let mut shard = ShardState::<()>::new(Arc::default());
         let release = RecentRelease {
             replied_at: at(0),
             request: delete(1, 1),
         };
-        let probe = shard.poll_probe(at(2_000), &release.request).unwrap();
-        assert!(shard.poll_probe(at(3_999), &release.request).is_none());
+        let ping = shard.poll_ping(at(2_000), &release.request).unwrap();
+        assert!(shard.poll_ping(at(3_999), &release.request).is_none());
         assert!(shard.watches(&release));
 
         let moved = Reply::Error(ServerError::new("MOVED", "1 a:1"));
-        shard.on_try_ended(at(4_000), &Entry::probe_for(&probe).end_try(Ok(moved)));
+        shard.on_try_ended(at(4_000), &Entry::ping_for(&ping).end_try(Ok(moved)));
         assert!(!shard.watches(&release));
     }
 }

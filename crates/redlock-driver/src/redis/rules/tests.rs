@@ -22,7 +22,7 @@ use super::{
 use crate::redis::codec;
 use crate::redis::connect::Resolved;
 use crate::redis::rules::NextQuery;
-use crate::redis::sentinel::{Primary, Verdict, View};
+use crate::redis::sentinel::{Primary, SentinelVerdict, View};
 use crate::redis::testing::{STOCK_INFO, stock_reply};
 use crate::redis::testing::{delayed_release, delete, extend, fenced, on_two_keys, set, words};
 use crate::request::{NodeSettings, Request, RequestId, Role, SendOptions};
@@ -92,7 +92,7 @@ impl World {
 
     /// Passes a view that covers all replies so far.
     fn name_primary(&mut self) {
-        let verdict = Verdict::Primary(Primary {
+        let verdict = SentinelVerdict::Primary(Primary {
             host: "server".into(),
             port: 1,
         });
@@ -132,7 +132,7 @@ impl World {
                 self.machine.on_view(
                     self.now(),
                     &View {
-                        verdict: Verdict::Failover,
+                        verdict: SentinelVerdict::Failover,
                         term: self.term,
                         ..View::default()
                     },
@@ -378,9 +378,8 @@ impl World {
                     .extend(self.machine.phase().is_down().then_some("down")),
                 Output::Failover { .. } => self.seen.extend(["failover"]),
                 Output::AskSentinels(_) => {
-                    self.seen.extend(
-                        (self.machine.kind().deferred().count() > 0).then_some("deferred reply"),
-                    );
+                    self.seen
+                        .extend((self.machine.kind().held().count() > 0).then_some("held reply"));
                 }
                 Output::Left(..)
                 | Output::Stalled { .. }
@@ -398,7 +397,7 @@ impl World {
                 | Output::ReplicaOnline(_)
                 | Output::AskCluster(_)
                 | Output::CountReplicas(_)
-                | Output::Deferred
+                | Output::Unacknowledged
                 | Output::NotReplaced(_) => {}
             }
         }
@@ -519,7 +518,7 @@ fn names(words: &[String]) -> Vec<Name> {
         .skip(2)
         .filter(|word| word.len() == 2 * Token::LEN);
     let tokens = tokens.map(|word| u8::from_str_radix(&word[..2], 16).unwrap());
-    // Without the probe and the replacement.
+    // Without the ping and the replacement.
     tokens
         .filter(|token| (1..0xff).contains(token))
         .map(|token| (role, token))
@@ -554,7 +553,7 @@ fn random_inputs_keep_the_rules() {
         [
             "down",
             "failover",
-            "deferred reply",
+            "held reply",
             "joined deletes",
             "repeated release",
             "several retired connections"

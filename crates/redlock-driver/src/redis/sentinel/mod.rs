@@ -34,7 +34,7 @@ use self::queries::value_or_cause;
 pub(crate) use self::rules::failover::{FailoverState, ViewChange};
 use self::rules::primary::SentinelMachine;
 pub(crate) use self::rules::survey::{Agreement, Survey};
-pub(crate) use self::rules::{Primary, Verdict, View, failover_cause};
+pub(crate) use self::rules::{Primary, SentinelVerdict, View, failover_cause};
 use super::connect::Purpose;
 use super::connect::dial::{Attempt, DIAL_TIMEOUT, Progress, no_connection, within};
 use super::connect::server::Server;
@@ -196,16 +196,20 @@ impl Sentinels {
         let view = match purpose {
             Purpose::Requests => fresh_view(runtime, &member, deadline).await,
             Purpose::Pushes(_) => {
-                let is_final =
-                    |view: &View| matches!(view.verdict, Verdict::Primary(_) | Verdict::NoSentinel);
+                let is_final = |view: &View| {
+                    matches!(
+                        view.verdict,
+                        SentinelVerdict::Primary(_) | SentinelVerdict::NoSentinel
+                    )
+                };
                 wait_for_view(runtime, &member, deadline, is_final).await
             }
         };
 
         let primary = match view.verdict {
-            Verdict::Primary(primary) => primary,
-            Verdict::Failover => return Err(failover_cause(CauseKind::Unreachable)),
-            Verdict::Undecided | Verdict::NoSentinel => {
+            SentinelVerdict::Primary(primary) => primary,
+            SentinelVerdict::Failover => return Err(failover_cause(CauseKind::Unreachable)),
+            SentinelVerdict::Undecided | SentinelVerdict::NoSentinel => {
                 return Err(member.group().read(|it| it.roster().explain()));
             }
         };
@@ -352,9 +356,9 @@ async fn fresh_view(runtime: &impl Runtime, member: &Member, deadline: Instant) 
     member.cover(now, now);
 
     let is_final = |view: &View| match view.verdict {
-        Verdict::Failover => true,
-        Verdict::Undecided => false,
-        Verdict::Primary(_) | Verdict::NoSentinel => {
+        SentinelVerdict::Failover => true,
+        SentinelVerdict::Undecided => false,
+        SentinelVerdict::Primary(_) | SentinelVerdict::NoSentinel => {
             view.covered_until.is_some_and(|until| now <= until)
         }
     };

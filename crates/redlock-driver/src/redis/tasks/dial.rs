@@ -19,7 +19,7 @@ use crate::redis::connect::{
     query_run, within,
 };
 use crate::redis::endpoint::Endpoint;
-use crate::redis::sentinel::{Primary, Sentinels, Verdict};
+use crate::redis::sentinel::{Primary, SentinelVerdict, Sentinels};
 use crate::redis::socket::{Connect, Connection};
 use crate::runtime::{Runtime, timeout};
 
@@ -155,8 +155,8 @@ async fn named_primary<R: Connect>(
 ) -> Result<Primary, Cause> {
     let verdict = shared.lock().machine.verdict().cloned();
     match verdict {
-        Some(Verdict::Primary(primary)) => return Ok(primary),
-        Some(Verdict::Undecided) => timeout::sleep(&shared.runtime, limit).await,
+        Some(SentinelVerdict::Primary(primary)) => return Ok(primary),
+        Some(SentinelVerdict::Undecided) => timeout::sleep(&shared.runtime, limit).await,
         // No sentinel replies, or a failover is under way: there is no primary to dial.
         _ => {}
     }

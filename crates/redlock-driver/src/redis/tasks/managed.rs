@@ -297,10 +297,10 @@ impl<R: Connect> ManagedConnection<R> {
     }
 
     /// Sends a read only to learn whether the server replies.
-    pub(crate) fn probe(&self, read: &Request) {
+    pub(crate) fn ping(&self, read: &Request) {
         self.start();
         if self.has_task() {
-            self.0.input(|machine, now| machine.probe(now, read));
+            self.0.input(|machine, now| machine.ping(now, read));
         }
     }
 

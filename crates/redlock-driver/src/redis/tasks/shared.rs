@@ -225,7 +225,7 @@ impl<C> ManagedState<C> {
         if let Some(task) = &mut self.task {
             let previous_turn = task.on_timer_fired(now);
             self.machine.dial_if_due(now, previous_turn);
-            // A probe fails no request either, and a restart leaves no time to catch up first.
+            // A key check fails no request either, and a restart leaves no time to catch up first.
             self.machine.send_due_key_check(now);
         }
     }

@@ -21,6 +21,7 @@ pub(crate) use self::last_attempts::LastAttempt;
 use self::last_attempts::{LastAttempts, Wanted};
 use self::permit_rules::{Caller, Permits};
 use crate::runtime::{BoxedStep, Runtime, WakeOnDrop, lock, timeout};
+use crate::wait::CallClock;
 use crate::wait::times::retry_delay;
 
 /// Gives a [`Permit`] to one caller for each resource. Only that caller asks the nodes; the others
@@ -109,16 +110,18 @@ pub(crate) struct Turn {
 
 impl PermitGate {
     /// Waits for the permit for as long as `mode` allows. Returns the permit if it has come, and
-    /// how long that took. The time is kept by the runtime, whatever polls this future.
+    /// how long that took by the `clock` of its call, if it has waited. The time is kept by the
+    /// runtime, whatever polls this future.
     ///
     /// It fails with [`Error::NotAcquired`] if another caller has made the last attempt for this
     /// one.
-    pub(crate) async fn acquire_permit(
+    pub(crate) async fn acquire_permit<'a, R: Runtime>(
         self: &Arc<Self>,
-        runtime: &impl Runtime,
+        runtime: &'a R,
         spec: &LeaseSpec,
         mode: AcquireMode,
-    ) -> Result<(Turn, Duration), Error> {
+        clock: impl FnOnce() -> CallClock<'a, R>,
+    ) -> Result<(Turn, Option<Duration>), Error> {
         let (number, is_granted) = lock(&self.permits).enter(spec.resources());
         // The permit is made before it is granted, so that dropping this future removes the caller
         // from those that wait.
@@ -132,42 +135,46 @@ impl PermitGate {
                 permit: Some(permit),
                 ..Turn::default()
             };
-            return Ok((turn, Duration::ZERO));
+            return Ok((turn, None));
         }
 
         // A caller that cannot wait asks the nodes without a permit. That is safe, because only the
         // nodes decide who gets the lease.
         if mode.max_permit_wait(spec.config()).is_zero() {
-            return Ok((Turn::default(), Duration::ZERO));
+            return Ok((Turn::default(), None));
         }
 
-        self.boxed_wait_for_turn(runtime, spec, mode, permit).await
+        self.boxed_wait_for_turn(runtime, clock(), spec, mode, permit)
+            .await
     }
 
     #[inline(never)]
-    fn boxed_wait_for_turn<'a>(
+    fn boxed_wait_for_turn<'a, R: Runtime>(
         &'a self,
-        runtime: &'a impl Runtime,
+        runtime: &'a R,
+        clock: CallClock<'a, R>,
         spec: &'a LeaseSpec,
         mode: AcquireMode,
         permit: Permit,
-    ) -> BoxedStep<'a, Result<(Turn, Duration), Error>> {
-        Box::pin(self.wait_for_turn(runtime, spec, mode, permit))
+    ) -> BoxedStep<'a, Result<(Turn, Option<Duration>), Error>> {
+        Box::pin(self.wait_for_turn(runtime, clock, spec, mode, permit))
     }
 
     /// Waits until `permit` is granted, or else until the caller may make its last attempt without
     /// it. Also returns how long that took.
-    async fn wait_for_turn(
+    async fn wait_for_turn<R: Runtime>(
         &self,
-        runtime: &impl Runtime,
+        runtime: &R,
+        clock: CallClock<'_, R>,
         spec: &LeaseSpec,
         mode: AcquireMode,
         permit: Permit,
-    ) -> Result<(Turn, Duration), Error> {
+    ) -> Result<(Turn, Option<Duration>), Error> {
         let number = permit.number;
-        let begun = runtime.now();
-        let deadline = begun.saturating_add(mode.max_permit_wait(spec.config()));
-        let grant = self.wait_for_grant(runtime, number, deadline);
+        let deadline = clock
+            .begun()
+            .saturating_add(mode.max_permit_wait(spec.config()));
+        let grant = self.wait_for_grant(&clock, number, deadline);
         let granted = self
             .limit_reservations(runtime, number, spec.config(), grant, |_| ())
             .await?;
@@ -191,19 +198,19 @@ impl PermitGate {
             }
         };
 
-        Ok((turn, runtime.now().saturating_since(begun)))
+        Ok((turn, Some(clock.elapsed())))
     }
 
     /// Waits until a caller has its permits, and returns the index of the resource that it has
     /// waited for last. Returns `None` at the deadline.
     async fn wait_for_grant(
         &self,
-        runtime: &impl Runtime,
+        clock: &CallClock<'_, impl Runtime>,
         number: u64,
         deadline: Instant,
     ) -> Result<Option<usize>, Error> {
         let granted = self.wait_until(number, Caller::take_grant);
-        let timeout = timeout::sleep_in_task(runtime, deadline);
+        let timeout = clock.sleep_until(deadline);
 
         match select(pin!(granted), pin!(timeout)).await {
             Either::Left((Some(index), _)) => Ok(Some(index)),

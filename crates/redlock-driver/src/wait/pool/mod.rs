@@ -144,7 +144,7 @@ impl PoolMember<'_> {
         }
     }
 
-    /// Lets a scan that has paused try one resource, and starts one that is deferred.
+    /// Lets a scan that has paused try one resource, and starts one that is postponed.
     pub(crate) fn try_one_more(&self) {
         self.pool.search().update(Search::try_one_more);
     }

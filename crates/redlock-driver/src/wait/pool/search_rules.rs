@@ -36,7 +36,7 @@ pub(super) struct Search {
     free: BTreeSet<usize>,
     line: PoolLine,
     /// The first scan has not begun, because the search has begun in the line.
-    is_scan_deferred: bool,
+    is_scan_postponed: bool,
     in_flight: usize,
     /// How many attempts have a result.
     results: usize,
@@ -114,7 +114,7 @@ impl Search {
     /// just released, before the waiting managers are notified.
     pub(super) fn start_in_line(&mut self) {
         self.budget = 0;
-        self.is_scan_deferred = true;
+        self.is_scan_postponed = true;
         self.on_line_event(LineEvent::OthersWait);
     }
 
@@ -223,7 +223,7 @@ impl Search {
             }
         }
 
-        if self.in_flight == 0 && !self.can_scan() && !self.is_scan_deferred {
+        if self.in_flight == 0 && !self.can_scan() && !self.is_scan_postponed {
             self.has_paused = true;
         }
 
@@ -279,9 +279,9 @@ impl Search {
         woken.extend(self.idle.values().cloned());
     }
 
-    /// Lets a scan that has paused try one resource, and starts one that is deferred.
+    /// Lets a scan that has paused try one resource, and starts one that is postponed.
     pub(super) fn try_one_more(&mut self) {
-        self.start_deferred_scan();
+        self.start_postponed_scan();
         self.budget = self.budget.max(1);
     }
 
@@ -333,7 +333,7 @@ impl Search {
         // After a wait behind others, the watches show all free resources. A scan would also outlast
         // the manager's turn, and take resources from the next.
         if !self.line.follows_others() {
-            self.start_deferred_scan();
+            self.start_postponed_scan();
         }
     }
 
@@ -429,8 +429,8 @@ impl Search {
         }
     }
 
-    fn start_deferred_scan(&mut self) {
-        if mem::take(&mut self.is_scan_deferred) {
+    fn start_postponed_scan(&mut self) {
+        if mem::take(&mut self.is_scan_postponed) {
             self.budget = self.size;
         }
     }

@@ -3,6 +3,7 @@
 mod address;
 mod late_replica;
 mod partition;
+mod pauses;
 
 use std::fmt::Debug;
 

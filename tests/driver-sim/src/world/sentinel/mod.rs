@@ -218,7 +218,7 @@ impl State {
             std::mem::take(&mut new.frozen_until),
         );
         old.replica.continue_stream_of(&new.replica);
-        old.lineage = new.lineage.clone();
+        old.ids = new.ids.clone();
         old.started_at = new.started_at;
 
         self.inherit_by_promotion(0);

@@ -4,7 +4,7 @@
 //! Requests that can go on with another connection are written at once: acquires, reads, and the
 //! releases whose result no caller needs.
 //!
-//! Other requests wait for the reply to a *probe*, a command that changes nothing. A second release
+//! Other requests wait for the reply to a *ping*, a command that changes nothing. A second release
 //! could not tell whether the lease was lost, an extension with an unknown result would limit the
 //! ttl of all later ones, and a take-over or a script of a queue would find its own work done.
 
@@ -14,13 +14,13 @@ use crate::redis::connect::CONNECT_TIMEOUT;
 use crate::redis::rules::pipeline::{Entry, Pipeline};
 use crate::request::{Request, Role};
 
-/// The test of an idle connection. It sends one probe at most. It fails only if the dial has failed
+/// The test of an idle connection. It sends one ping at most. It fails only if the dial has failed
 /// and the connection has had [`CONNECT_TIMEOUT`] to reply.
 #[derive(Debug, PartialEq)]
 pub(crate) struct IdleTest {
     ends_at: Instant,
     dial_failure: Option<Cause>,
-    has_probe: bool,
+    has_ping: bool,
     /// When the dial would have begun, while it is put off because no caller waits for the test.
     postponed_dial: Option<Instant>,
 }
@@ -30,7 +30,7 @@ impl IdleTest {
         Self {
             ends_at: now.saturating_add(CONNECT_TIMEOUT),
             dial_failure: None,
-            has_probe: false,
+            has_ping: false,
             postponed_dial: None,
         }
     }
@@ -45,7 +45,7 @@ impl IdleTest {
         self.postponed_dial.take()
     }
 
-    /// Queues a probe if this request must not be written before the end of the test. `is_urgent`
+    /// Queues a ping if this request must not be written before the end of the test. `is_urgent`
     /// is true for the release of a dropped lease or of a failed attempt.
     pub(crate) fn on_request<S>(
         &mut self,
@@ -60,15 +60,15 @@ impl IdleTest {
             Role::Other => request.is_read(),
         };
 
-        if !may_go_untested && !self.has_probe {
-            self.has_probe = true;
-            connection.push(Entry::probe_for(request));
+        if !may_go_untested && !self.has_ping {
+            self.has_ping = true;
+            connection.push(Entry::ping_for(request));
         }
     }
 
-    /// Returns whether a probe was sent. From then on, all requests wait for the end of the test.
-    pub(crate) const fn has_probe(&self) -> bool {
-        self.has_probe
+    /// Returns whether a ping was sent. From then on, all requests wait for the end of the test.
+    pub(crate) const fn has_ping(&self) -> bool {
+        self.has_ping
     }
 
     /// Returns until when the connection may still reply if the dial fails.
@@ -103,12 +103,12 @@ mod tests {
     use crate::redis::testing::{delete, extend, set};
 
     #[test]
-    fn requests_that_cannot_go_on_elsewhere_share_one_probe() {
+    fn requests_that_cannot_go_on_elsewhere_share_one_ping() {
         let repair = Request {
             is_repair: true,
             ..set(1, 1)
         };
-        for (request, is_urgent, probes) in [
+        for (request, is_urgent, pings) in [
             (set(1, 1), false, 0),
             (delete(1, 1), true, 0),
             (delete(1, 1), false, 1),
@@ -120,8 +120,8 @@ mod tests {
             test.on_request(&request, is_urgent, &mut connection);
             test.on_request(&request, is_urgent, &mut connection);
 
-            assert_eq!(connection.len(), probes, "{request:?}");
-            assert_eq!(test.has_probe(), probes == 1);
+            assert_eq!(connection.len(), pings, "{request:?}");
+            assert_eq!(test.has_ping(), pings == 1);
         }
     }
 

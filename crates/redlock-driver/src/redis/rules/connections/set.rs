@@ -309,15 +309,16 @@ impl<S> ConnectionSet<S> {
     }
 
     /// Returns the writes that wait for a replica.
-    pub(crate) fn unconfirmed_entries(&self) -> impl Iterator<Item = &Entry<S>> {
+    pub(crate) fn unacknowledged_entries(&self) -> impl Iterator<Item = &Entry<S>> {
         let all = self.current.iter().chain(&self.retired);
-        all.flat_map(Pipeline::unconfirmed_entries)
+        all.flat_map(Pipeline::unacknowledged_entries)
     }
 
     /// Returns when these need a review.
-    pub(crate) fn next_unconfirmed_timeout(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn next_unacknowledged_timeout(&self, now: Instant) -> Option<Instant> {
         let all = self.current.iter().chain(&self.retired);
-        all.filter_map(|it| it.next_unconfirmed_timeout(now)).min()
+        all.filter_map(|it| it.next_unacknowledged_timeout(now))
+            .min()
     }
 
     /// Returns the requests on the connections that may still reply.
@@ -424,9 +425,9 @@ impl<S> ConnectionSet<S> {
         }
     }
 
-    /// Gives the current connection a probe if attempts wait on untested ones, and it has nothing
+    /// Gives the current connection a ping if attempts wait on untested ones, and it has nothing
     /// else to reply to. Only a reply shows that those are dead: a slow server accepts connections.
-    pub(crate) fn probe_for_untested(&mut self, now: Instant, out: &mut Outbox<S>) {
+    pub(crate) fn ping_for_untested(&mut self, now: Instant, out: &mut Outbox<S>) {
         let Some(current) = self.current.as_mut().filter(|it| it.len() == 0) else {
             return;
         };
@@ -435,15 +436,15 @@ impl<S> ConnectionSet<S> {
             return;
         };
 
-        let mut probe = Entry::probe_for(&last.request);
+        let mut ping = Entry::ping_for(&last.request);
         if last.stays_open(now) {
             // This connection may be dead too, and no further attempt would show that.
             let timeout = now.saturating_add(last.reply_timeout);
-            probe.reply_timeout = last.reply_timeout;
-            probe.timeout = Some(timeout);
+            ping.reply_timeout = last.reply_timeout;
+            ping.timeout = Some(timeout);
             out.wake_at(timeout);
         }
-        current.push(probe);
+        current.push(ping);
     }
 
     /// Takes the untested connections for dead, and fails the attempts there for which `fails` is
@@ -550,8 +551,8 @@ mod tests {
         all.open(Mode::Batches);
 
         assert_eq!(all.copy_untested_releases().len(), 1);
-        all.probe_for_untested(at(0), out);
-        assert_eq!(all.current().unwrap().len(), 1, "the probe");
+        all.ping_for_untested(at(0), out);
+        assert_eq!(all.current().unwrap().len(), 1, "the ping");
 
         let cause = Cause::new(CauseKind::Stale);
         all.fail_untested(&cause, |it| it.can_begin_again(at(0)), |_| at(70), out);

@@ -23,8 +23,8 @@ use crate::request::{LeaseStage, Request, Role};
 pub(crate) struct SilenceTimer {
     /// From when the current connection counts as idle. It never gets earlier.
     idle_at: Instant,
-    /// Takes the place of `idle_at` while the connection carries only the probes of the restart guard.
-    idle_despite_probes_at: Option<Instant>,
+    /// Takes the place of `idle_at` while the connection carries only key checks.
+    idle_despite_checks_at: Option<Instant>,
     /// About zero while the server replies promptly, and at most [`MAX_LIMIT`].
     limit: Duration,
     /// When the limit is too old to say anything about a server that replies.
@@ -57,7 +57,7 @@ impl SilenceTimer {
     pub(crate) fn new(is_tls: bool) -> Self {
         Self {
             idle_at: Instant::EPOCH,
-            idle_despite_probes_at: None,
+            idle_despite_checks_at: None,
             limit: Duration::ZERO,
             expires_at: Instant::EPOCH,
             round_trip: MAX_ROUND_TRIP,
@@ -84,7 +84,7 @@ impl SilenceTimer {
 
         let time_left = request.deadline.saturating_since(now);
         if is_idle {
-            // If the limit allows no dial before the deadline, a probe would only double the wait.
+            // If the limit allows no dial before the deadline, a ping would only double the wait.
             let limit = self.recent_limit(now);
             return if limit < time_left || time_left.is_zero() {
                 DialTime::AfterTest((time_left / 4).min(MAX_TEST_TIME).max(limit))
@@ -196,26 +196,26 @@ impl SilenceTimer {
     /// Returns from when the current connection needs a test.
     #[inline]
     pub(crate) fn idle_from(&self) -> Instant {
-        self.idle_despite_probes_at.unwrap_or(self.idle_at)
+        self.idle_despite_checks_at.unwrap_or(self.idle_at)
     }
 
-    /// Notes a probe of the restart guard, before which the connection was idle from this time on.
+    /// Notes a key check, before which the connection was idle from this time on.
     ///
-    /// A probe puts that off only for renewals. A caller's release or extension would fail if the
-    /// connection has been dropped since the last probe, so these still get a test.
+    /// A check puts that off only for renewals. A caller's release or extension would fail if the
+    /// connection has been dropped since the last check, so these still get a test.
     pub(crate) const fn on_key_check(&mut self, idle_from: Instant) {
-        self.idle_despite_probes_at = Some(idle_from);
+        self.idle_despite_checks_at = Some(idle_from);
     }
 
-    /// Lets the last probe count as a use of the current connection.
+    /// Lets the last check count as a use of the current connection.
     #[inline]
-    pub(crate) const fn count_probes_as_use(&mut self) {
-        self.idle_despite_probes_at = None;
+    pub(crate) const fn count_checks_as_use(&mut self) {
+        self.idle_despite_checks_at = None;
     }
 
     /// Takes the time of a dial that has succeeded.
     pub(crate) fn on_dialled(&mut self, now: Instant, took: Duration) {
-        self.idle_despite_probes_at = None;
+        self.idle_despite_checks_at = None;
         if let Some(handshake) = &mut self.handshake {
             *handshake = took;
             self.set(now, self.limit(now).max(took));

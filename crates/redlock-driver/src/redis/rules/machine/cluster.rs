@@ -25,9 +25,9 @@ impl<S> NodeMachine<S> {
         let mut rerouted = shard.take_rerouted(scope);
 
         let must_move = |entry: &Entry<S>| {
-            // A probe, and a request that follows an `ASK`, are meant for this very server.
-            let is_probe = !entry.is_wanted();
-            !is_probe && !entry.asking && has_moved(&entry.request)
+            // A ping, and a request that follows an `ASK`, are meant for this very server.
+            let is_ping = !entry.is_wanted();
+            !is_ping && !entry.asking && has_moved(&entry.request)
         };
         let releases = self.releases.take_moved(&self.phase, must_move);
         let waiting = self.waiting.take_if(must_move);
@@ -113,7 +113,7 @@ impl<S> NodeMachine<S> {
 /// Ticks of the monitor.
 impl<S> NodeMachine<S> {
     /// Takes what the map says about this primary, and returns its state. If it is replaced and
-    /// stays silent, its connections are closed. Only with `has_manager` is an idle one probed.
+    /// stays silent, its connections are closed. Only with `has_manager` is an idle one pinged.
     pub(crate) fn on_tick(
         &mut self,
         now: Instant,
@@ -128,7 +128,7 @@ impl<S> NodeMachine<S> {
         let may_watch = has_manager && status == PrimaryStatus::Current;
         let is_watching = may_watch && self.watch_releases(now);
 
-        // A probe that was just sent counts here.
+        // A ping that was just sent counts here.
         let is_waiting = self.lacks_connection() || self.unanswered() > 0;
         let NodeKind::Shard(shard) = &mut self.kind else {
             return ShardHealth::default();
@@ -179,7 +179,7 @@ impl<S> NodeMachine<S> {
         self.releases.forget_asks();
     }
 
-    /// Sends a probe if one is due, and a key that the server has released would still exist.
+    /// Sends a ping if one is due, and a key that the server has released would still exist.
     /// Returns whether further ticks are needed for that.
     ///
     /// If the server fails, its replica may have the key and not the release. Without a request,
@@ -191,13 +191,13 @@ impl<S> NodeMachine<S> {
         let Some(release) = self.releases.last_recent(now) else {
             return false;
         };
-        // After a probe has got `MOVED`, the cluster is asked for its map, so probes can stop.
+        // After a ping has got `MOVED`, the cluster is asked for its map, so pings can stop.
         if !shard.watches(release) {
             return false;
         }
 
-        if let Some(probe) = shard.poll_probe(now, &release.request) {
-            self.probe(now, &probe);
+        if let Some(ping) = shard.poll_ping(now, &release.request) {
+            self.ping(now, &ping);
         }
         true
     }

@@ -146,8 +146,8 @@ impl<S> NodeMachine<S> {
         self.refuse_after_reply(now, generation);
     }
 
-    /// Lets the calls begin again that have waited for a query that `took` so long, and lack the time
-    /// for their own round trip.
+    /// Refuses the requests that have waited for a query that `took` so long, and lack the time for
+    /// their own round trip. Their callers send them again.
     pub(super) fn repeat_delayed_calls(&mut self, now: Instant, took: Duration) {
         let reply_at = now.saturating_add(took);
         let is_delayed = |request: &Request| {
@@ -222,7 +222,7 @@ impl<S> NodeMachine<S> {
         protections.plan_query(now, &mut node);
     }
 
-    /// Begins the redial that is due in a pause, or lets the writes and calls go on after its end.
+    /// Begins the redial that is due in a pause, or lets the writes go on after its end.
     pub(super) fn review_pause(&mut self, now: Instant) {
         let failover = self.protections.failover();
         if let Some(at) = failover.next_timeout(now) {
@@ -244,26 +244,21 @@ impl<S> NodeMachine<S> {
         let connections = self.connections.iter_mut();
         let generations: Vec<_> = connections.map(|it| it.generation()).collect();
         for generation in generations {
-            self.review_unconfirmed(now, generation, Findings::default());
-        }
-
-        if !self.protections.is_paused() {
-            self.protections.wake_paused_calls(&mut self.out);
+            self.review_unacknowledged(now, generation, Findings::default());
         }
     }
 }
 
 /// Requests.
 impl<S> NodeMachine<S> {
-    /// Keeps the watch of a lease, or a call that waits until the server grants leases.
+    /// Keeps the watch of a lease.
     #[cold]
-    pub(super) fn park(&mut self, now: Instant, entry: Entry<S>) {
+    pub(super) fn park(&mut self, entry: Entry<S>) {
         if self.is_closed() {
             return self.out.give_up(entry, Cause::new(CauseKind::Closed));
         }
 
-        let (protections, mut node) = self.split();
-        protections.park(now, entry, &mut node);
+        self.protections.park(entry, &mut self.out);
     }
 
     /// Fails the waiting requests that the server must not get. Returns the query for whose reply
@@ -315,6 +310,8 @@ impl<S> NodeMachine<S> {
             };
 
             has_refused = true;
+            let (protections, mut node) = self.split();
+            protections.on_refused(now, &mut node);
             self.finish(now, ended);
         }
     }

@@ -1,5 +1,5 @@
 //! The steps that only a node with sentinels takes: it follows their verdict, and ends the requests
-//! whose replies were deferred.
+//! whose replies were held.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use crate::redis::rules::phase::Phase;
 use crate::redis::rules::pipeline::{BatchId, Pipeline, ReplicaConfirmation};
 use crate::redis::rules::requests::repeated_releases::LastTry;
 use crate::redis::rules::sentinel::ConfirmationScope;
-use crate::redis::sentinel::{Verdict, View, ViewChange, failover_cause};
+use crate::redis::sentinel::{SentinelVerdict, View, ViewChange, failover_cause};
 
 /// Failovers by sentinels.
 impl<S> NodeMachine<S> {
     /// Returns the verdict of the sentinels, if the node has any.
-    pub(crate) fn verdict(&self) -> Option<&Verdict> {
+    pub(crate) fn verdict(&self) -> Option<&SentinelVerdict> {
         Some(self.kind.as_sentinel()?.verdict())
     }
 
@@ -35,12 +35,12 @@ impl<S> NodeMachine<S> {
         if change != ViewChange::None && !self.is_closed() {
             self.on_verdict(now, &view.verdict, change);
         }
-        self.deliver_deferred(now);
+        self.deliver_held(now);
     }
 
     /// Acts on a new verdict: leaves a primary that is replaced, and dials the one that is named.
-    fn on_verdict(&mut self, now: Instant, verdict: &Verdict, change: ViewChange) {
-        if let Verdict::Primary(primary) = verdict {
+    fn on_verdict(&mut self, now: Instant, verdict: &SentinelVerdict, change: ViewChange) {
+        if let SentinelVerdict::Primary(primary) = verdict {
             self.health.tracker().set_primary(primary.name());
         }
 
@@ -54,8 +54,8 @@ impl<S> NodeMachine<S> {
 
         // A running dial is replaced too, because it follows the previous verdict.
         let needs_dial = match self.phase {
-            Phase::Connecting | Phase::Failover => *verdict != Verdict::Failover,
-            Phase::Down(_) => matches!(verdict, Verdict::Primary(_)),
+            Phase::Connecting | Phase::Failover => *verdict != SentinelVerdict::Failover,
+            Phase::Down(_) => matches!(verdict, SentinelVerdict::Primary(_)),
             // The node has a connection that the verdict leaves in use, or needs none.
             _ => false,
         };
@@ -71,7 +71,7 @@ impl<S> NodeMachine<S> {
         self.dialer.cancel(&mut self.out);
 
         let cause = failover_cause(CauseKind::Disconnected);
-        self.fail_deferred(now, &cause);
+        self.fail_held(now, &cause);
         self.close_all(now, &cause);
         self.report_down(now, failover_cause(CauseKind::Unreachable));
 
@@ -93,7 +93,7 @@ impl<S> NodeMachine<S> {
     }
 }
 
-/// Replies that are deferred until there is evidence.
+/// Replies that are held until there is evidence.
 impl<S> NodeMachine<S> {
     /// Returns whether replies need the confirmation of replicas at present.
     #[inline]
@@ -103,7 +103,7 @@ impl<S> NodeMachine<S> {
             .is_some_and(Pipeline::awaits_replicas)
     }
 
-    /// Takes the result of a batch's confirmation query, if it had one. Then delivers the deferred
+    /// Takes the result of a batch's confirmation query, if it had one. Then delivers the held
     /// replies that count, and asks for evidence for the others.
     #[inline]
     pub(super) fn update_evidence(
@@ -115,7 +115,7 @@ impl<S> NodeMachine<S> {
         let NodeKind::Sentinel(sentinel) = &mut self.kind else {
             return;
         };
-        if confirmation.is_none() && !sentinel.has_deferred() {
+        if confirmation.is_none() && !sentinel.has_held() {
             return;
         }
 
@@ -125,23 +125,23 @@ impl<S> NodeMachine<S> {
         self.ask_for_evidence(now);
     }
 
-    /// Delivers the deferred replies that count, and asks for evidence for the others.
+    /// Delivers the held replies that count, and asks for evidence for the others.
     pub(super) fn ask_for_evidence(&mut self, now: Instant) {
         if let NodeKind::Sentinel(sentinel) = &mut self.kind {
             sentinel.ask_sentinels(now, now, &self.connections, &mut self.out);
-            self.deliver_deferred(now);
+            self.deliver_held(now);
         }
     }
 
-    /// Passes on the deferred replies that have their evidence, and plans confirmation queries for
+    /// Passes on the held replies that have their evidence, and plans confirmation queries for
     /// the others.
-    fn deliver_deferred(&mut self, now: Instant) {
+    fn deliver_held(&mut self, now: Instant) {
         let NodeKind::Sentinel(sentinel) = &mut self.kind else {
             return;
         };
 
-        for deferred in sentinel.take_counted(now, &mut self.out) {
-            self.finish(now, deferred.into_ended_try());
+        for held in sentinel.take_counted(now, &mut self.out) {
+            self.finish(now, held.into_ended_try());
         }
 
         if let NodeKind::Sentinel(sentinel) = &self.kind {
@@ -151,9 +151,9 @@ impl<S> NodeMachine<S> {
         self.close_finished();
     }
 
-    /// If a review of the deferred replies is due, fails those whose time is nearly over, and asks
+    /// If a review of the held replies is due, fails those whose time is nearly over, and asks
     /// again for evidence for the others.
-    pub(super) fn review_deferred(&mut self, now: Instant) {
+    pub(super) fn review_held(&mut self, now: Instant) {
         let NodeKind::Sentinel(sentinel) = &mut self.kind else {
             return;
         };
@@ -177,18 +177,18 @@ impl<S> NodeMachine<S> {
         }
 
         // This also plans the next review.
-        self.deliver_deferred(now);
+        self.deliver_held(now);
     }
 
-    /// Ends the requests whose replies are deferred, as if these had been lost.
-    pub(super) fn fail_deferred(&mut self, now: Instant, cause: &Cause) {
+    /// Ends the requests whose replies are held, as if these had been lost.
+    pub(super) fn fail_held(&mut self, now: Instant, cause: &Cause) {
         let NodeKind::Sentinel(sentinel) = &mut self.kind else {
             return;
         };
 
-        for deferred in sentinel.take_all() {
+        for held in sentinel.take_all() {
             let fault = Fault::Unknown(cause.clone());
-            self.finish(now, deferred.into_ended_try().replace(fault));
+            self.finish(now, held.into_ended_try().replace(fault));
         }
     }
 }

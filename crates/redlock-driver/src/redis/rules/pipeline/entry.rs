@@ -128,8 +128,8 @@ impl<S> Entry<S> {
     }
 
     /// Makes a request without a caller that changes nothing, and shows whether the server replies.
-    pub(crate) fn probe_for(request: &Request) -> Self {
-        Self::new(RequestId::default(), request.to_probe(), None)
+    pub(crate) fn ping_for(request: &Request) -> Self {
+        Self::new(RequestId::default(), request.to_ping(), None)
     }
 
     /// Returns whether its timeout has passed.

@@ -15,11 +15,13 @@
 //! A holder notices its loss within those 2 s. The refusals protect what no process watches: a
 //! ticket, an item, or the key of a frozen holder.
 
+use std::mem;
 use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Fault, Instant, Problem, Reply, RestartGuard};
 
 use super::dial_query::EvictionQuery;
+use super::restart::QUERY_INTERVAL;
 use crate::redis::codec::{Memory, ServerState};
 use crate::redis::rules::pipeline::{EndedTry, Topics};
 use crate::request::{Request, Role};
@@ -27,7 +29,7 @@ use crate::request::{Request, Role};
 /// What a node knows of the evictions of its server.
 pub(crate) struct EvictionWatch {
     /// Whether grants wait after an eviction at an unknown time. That is a part of the restart
-    /// guard, without which no holder probes its key.
+    /// guard, without which no holder checks its key.
     has_guard: bool,
     count: u64,
     /// When the count of this run was last read.
@@ -39,6 +41,8 @@ pub(crate) struct EvictionWatch {
     growth: Option<Growth>,
     /// Until when grants wait. It stays set until the server has the mark of this count.
     wait_until: Option<Instant>,
+    /// A call waits for that, so the mark is read and left.
+    is_awaited: bool,
 }
 
 /// The last time that the count has grown.
@@ -62,6 +66,7 @@ impl EvictionWatch {
             replied_at: None,
             growth: None,
             wait_until: None,
+            is_awaited: false,
         }
     }
 
@@ -138,6 +143,7 @@ impl EvictionWatch {
     fn begin_wait(&mut self, now: Instant) {
         if self.has_guard {
             self.wait_until = Some(now.saturating_add(RestartGuard::DURATION));
+            self.is_awaited = false;
         }
     }
 }
@@ -163,8 +169,18 @@ impl EvictionWatch {
             return Some(evicting("it has evicted keys within the ttl", memory));
         }
 
+        // A short program could end before its query has left the mark for the next one.
+        let time_for_mark = if self.is_awaited {
+            QUERY_INTERVAL
+        } else {
+            Duration::ZERO
+        };
+        let end = self
+            .wait_until
+            .map(|until| until.saturating_add(time_for_mark));
+
         // The key of a health check is no resource.
-        let must_wait = self.wait_until.is_some_and(|until| written_at < until);
+        let must_wait = end.is_some_and(|end| written_at < end);
         (must_wait && !request.is_trial).then(|| Problem::RecentEviction.cause())
     }
 
@@ -226,11 +242,16 @@ impl EvictionWatch {
         }
     }
 
-    /// Returns until when grants wait, unless the server has the mark of its count. At a full server
-    /// they fail instead.
-    pub(crate) fn wait_until(&self, server: &ServerState) -> Option<Instant> {
+    /// Notes that a request was refused. Returns whether it is the first of a wait.
+    pub(crate) const fn on_refused(&mut self) -> bool {
+        self.wait_until.is_some() && !mem::replace(&mut self.is_awaited, true)
+    }
+
+    /// Returns until when a call waits, unless the server has the mark of its count. At a full server
+    /// it fails instead.
+    pub(crate) fn awaited_until(&self, server: &ServerState) -> Option<Instant> {
         let may_grant = server.evictable_memory().is_some() && !server.is_full();
-        if may_grant { self.wait_until } else { None }
+        self.wait_until.filter(|_| self.is_awaited && may_grant)
     }
 
     /// Returns what a dial does about the mark, at this time.

@@ -10,15 +10,16 @@ use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Fault, Instant, Problem};
 
-use super::identity::{Found, ServerIdentity, may_be_replaced};
+use super::identity::{Found, ServerIdentity};
 use crate::redis::codec::{Greeting, Replication, ReplicationIds};
 use crate::redis::rules::pipeline::{EndedTry, Hold, is_executed_write};
-use crate::request::{Request, Role};
+use crate::request::Role;
 
 /// What a node knows of the replicas of its primary, and whether one may have been promoted.
 #[derive(Default)]
 pub(crate) struct FailoverDetection {
-    replica: Replica,
+    /// Whether any replica follows the primary, as far as this node has seen.
+    is_followed: bool,
     redials: Option<Redials>,
     /// When to ask whether the replica is still there, because it may lack a release.
     check_at: Option<Instant>,
@@ -26,15 +27,6 @@ pub(crate) struct FailoverDetection {
     current_from: u64,
     /// Since when dials have found only an old primary, and needed another server.
     refusing_since: Option<Instant>,
-}
-
-/// Whether any replica follows the primary, as far as this node has seen.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Replica {
-    #[default]
-    NeverSeen,
-    Following,
-    Lost,
 }
 
 /// The dials after one loss of the last replica.
@@ -75,7 +67,7 @@ impl FailoverDetection {
 
     /// Returns which executed writes wait for the end of the pause.
     ///
-    /// A grant begins again after it, because a short ttl would not outlast it. But one that has
+    /// A grant is made again after it, because a short ttl would not outlast it. But one that has
     /// waited for a silent replica keeps its key during the one redial that is left.
     pub(crate) fn hold(&self) -> Hold {
         match &self.redials {
@@ -115,34 +107,10 @@ impl FailoverDetection {
         let last_redial = self.redials.as_ref()?.last_of_pause?;
         Some(last_redial.saturating_add(MAX_REDIAL_TIME))
     }
-
-    /// Returns whether the primary has a replica, or has had one.
-    pub(super) fn is_replicated(&self, identity: &ServerIdentity) -> bool {
-        let has_backlog = identity.primary().is_some_and(ReplicationIds::has_backlog);
-        self.replica != Replica::NeverSeen || has_backlog
-    }
-
-    /// Returns whether a dial with this result must open further connections to the address.
-    ///
-    /// A server that this node has known without a replica has only restarted. Further connections
-    /// would delay the restores of held leases there, and load it with handshakes.
-    pub(super) fn must_compare(&self, identity: &ServerIdentity, greeting: &Greeting) -> bool {
-        let was_alone = identity.primary().is_some() && !self.is_replicated(identity);
-        let ids = greeting.server.replication_ids.as_ref();
-        let is_still_alone = was_alone && !ids.is_some_and(ReplicationIds::has_backlog);
-
-        !is_still_alone && may_be_replaced(greeting)
-    }
 }
 
 /// Requests.
 impl FailoverDetection {
-    /// Returns why a request must not be written.
-    pub(super) fn refusal(&self, request: &Request) -> Option<Cause> {
-        let must_wait = self.is_paused() && request.needs_open_server();
-        must_wait.then(|| Problem::LostReplica.cause())
-    }
-
     /// Turns the yes to a write into a fault if its primary may be replaced, and it cannot wait to
     /// find that out.
     pub(crate) fn judge<S>(&self, generation: u64, ended: EndedTry<S>) -> EndedTry<S> {
@@ -157,7 +125,7 @@ impl FailoverDetection {
             // The recent releases are repeated at the new primary.
             request.role != Role::Release
         } else {
-            // The lease deletes its key, and its call begins again.
+            // The lease deletes its key, and waits for the end of the pause.
             request.needs_open_server() && !self.hold().includes(request)
         };
 
@@ -172,7 +140,7 @@ impl FailoverDetection {
     /// been promoted without it. Returns when to ask for that.
     #[inline]
     pub(super) fn on_release(&mut self, now: Instant) -> Option<Instant> {
-        if self.replica != Replica::Following {
+        if !self.is_followed {
             return None;
         }
 
@@ -291,18 +259,22 @@ impl FailoverDetection {
 /// Replies.
 impl FailoverDetection {
     /// Takes the ids of the primary on the current connection, before `identity` does.
-    pub(super) fn on_ids(&mut self, identity: &ServerIdentity, ids: &ReplicationIds) {
+    pub(super) fn on_ids(
+        &mut self,
+        identity: &ServerIdentity,
+        ids: &ReplicationIds,
+        has_had_replica: bool,
+    ) {
         let Some(earlier) = identity.primary().filter(|it| it.id() == ids.id()) else {
-            self.replica = Replica::NeverSeen;
+            self.is_followed = false;
             self.redials = None;
             return;
         };
 
         // A replica may have joined and been promoted while the node was idle. At a server that has
         // never had one, a sync is more likely a backup.
-        let has_had_replica = self.replica == Replica::Lost || ids.was_promoted();
         if has_had_replica && ids.has_synced_since(earlier) {
-            self.replica = Replica::Following;
+            self.is_followed = true;
         }
     }
 
@@ -321,12 +293,12 @@ impl FailoverDetection {
         self.check_at = None;
 
         if is_confirming || list.is_followed() {
-            self.replica = Replica::Following;
+            self.is_followed = true;
             self.redials = None;
-        } else if self.replica == Replica::Following {
-            self.replica = Replica::Lost;
+        } else if self.is_followed {
+            self.is_followed = false;
 
-            let is_silent = list.online.iter().any(|it| !it.is_backup());
+            let is_silent = list.has_online_replica();
             let pause = if is_silent { Duration::ZERO } else { PAUSE };
             self.redials = Some(Redials {
                 lost_at: now,

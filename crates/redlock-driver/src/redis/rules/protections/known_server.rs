@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use redlock_core::Instant;
 
-use crate::redis::codec::{ServerState, Support};
+use crate::redis::codec::{Replication, ReplicationIds, ServerState, Support};
 
 /// The server of the current connection, and when a command that it has refused is sent again.
 #[derive(Default)]
@@ -15,7 +15,18 @@ pub(super) struct KnownServer {
     /// From when a dial asks a peer again that has closed the connection at its query.
     dial_query_from: Instant,
     has_replied_to_info: bool,
-    has_had_replica: bool,
+    replicated: Replicated,
+}
+
+/// Whether a failover can happen.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Replicated {
+    #[default]
+    Unknown,
+    No,
+    /// The server has a replica. Or it has a backlog, and this client has seen a replica or the
+    /// server was promoted.
+    Yes,
 }
 
 impl KnownServer {
@@ -53,15 +64,44 @@ impl KnownServer {
         if reply.info == Support::Closes {
             self.dial_query_from = now.saturating_add(RETRY_INTERVAL);
         }
-        if let Some(list) = &reply.replication {
-            self.has_had_replica |= !list.online.is_empty();
+        if let Some(list) = reply.list_of_primary() {
+            self.replicated = self.judge_list(list, reply.replication_ids.as_ref());
         }
         self.state.update(reply);
     }
 
-    /// Returns whether any server of this node has had a replica online.
+    fn judge_list(&self, list: &Replication, ids: Option<&ReplicationIds>) -> Replicated {
+        // While the first replica of a lone server waits for its copy, no protection has ended.
+        let is_returning = list.count_syncing() > 0 && self.replicated != Replicated::No;
+        let is_expected = list.in_cluster > 0 || list.has_failed_replica;
+        let has_replica = list.has_online_replica() || is_returning || is_expected;
+
+        // A backup leaves a backlog too, so that alone is no sign of a replica.
+        let has_seen_replica = self.has_had_replica();
+        let has_had_replica = match ids {
+            Some(ids) => ids.has_backlog() && (has_seen_replica || ids.was_promoted()),
+            None => has_seen_replica,
+        };
+
+        if has_replica || has_had_replica {
+            Replicated::Yes
+        } else {
+            Replicated::No
+        }
+    }
+
+    /// Notes that another connection of the manager has seen a replica.
+    pub(super) const fn expect_replica(&mut self) {
+        self.replicated = Replicated::Yes;
+    }
+
+    pub(super) const fn replicated(&self) -> Replicated {
+        self.replicated
+    }
+
+    /// Returns whether the server has a replica, or has had one.
     pub(super) const fn has_had_replica(&self) -> bool {
-        self.has_had_replica
+        matches!(self.replicated, Replicated::Yes)
     }
 
     /// Returns from when `INFO` may follow requests. A dial must try it first, because some proxies

@@ -6,10 +6,10 @@
 //! | module | what it decides |
 //! | --- | --- |
 //! | [`dial_query`], [`replica_count`] | what a dial asks the server |
-//! | [`known_server`] | what the server has told, and which commands it refuses |
+//! | [`known_server`] | whether the server has had a replica, and which commands it refuses |
 //! | [`identity`] | whether the server is the same, restarted, promoted or another |
 //! | [`restart`] | what a server that may lack keys is sent, and which keys may be restored |
-//! | [`long_guard`] | whether the server has run for long enough to vote |
+//! | [`quarantine`] | whether the server has run for long enough to vote |
 //! | [`eviction`] | whether the server is evicting keys, and grants nothing |
 //! | [`failover`] | whether another primary may have taken the place of the server |
 //! | [`role`] | what a replica is sent |
@@ -21,24 +21,22 @@ mod eviction;
 pub(super) mod failover;
 mod identity;
 mod known_server;
-mod long_guard;
+mod quarantine;
 pub(super) mod replica_count;
 mod restart;
 mod review;
 pub(super) mod role;
 mod watches;
 
-use std::collections::BTreeMap;
-use std::mem;
 use std::sync::Arc;
 
-use redlock_core::{Cause, Fault, Instant, Quarantine, Reply, RunChange};
+use redlock_core::{Cause, Fault, Instant, Problem, Quarantine, RunChange};
 
 use self::dial_query::DialQuery;
 use self::eviction::EvictionWatch;
 use self::failover::{DialVerdict, EndedDial, FailoverDetection};
-use self::identity::{Found, ServerIdentity};
-use self::known_server::KnownServer;
+use self::identity::{Found, ServerIdentity, may_be_replaced};
+use self::known_server::{KnownServer, Replicated};
 use self::replica_count::CountScope;
 use self::restart::{QUERY_INTERVAL, RestartState};
 use self::review::ProtectionReview;
@@ -48,10 +46,8 @@ use super::connections::set::ConnectionSet;
 use super::kind::NodeKind;
 use super::outbox::{GuardQuery, Notice, Outbox, Output};
 use super::pipeline::{EndedTry, Entry, QueryReply, Topics, Topology};
-use crate::redis::codec::{Greeting, Memory, RunReply, ServerState, Support};
-use crate::request::{
-    Hazard, HealthTracker, LoggedOnce, NodeSettings, Request, RequestId, RequestKind,
-};
+use crate::redis::codec::{Greeting, Memory, ReplicationIds, RunReply, ServerState, Support};
+use crate::request::{Hazard, HealthTracker, LoggedOnce, NodeSettings, Request, RequestId};
 
 /// The protections of one node. `S` receives the reply to a request.
 pub(crate) struct NodeProtections<S> {
@@ -61,16 +57,14 @@ pub(crate) struct NodeProtections<S> {
     identity: ServerIdentity,
 
     restart: RestartState,
-    /// `None` without a long restart guard.
-    long_guard: Option<Quarantine>,
+    /// `None` without a quarantine.
+    quarantine: Option<Quarantine>,
     /// `None` with `allow_eviction`.
     eviction: Option<EvictionWatch>,
     failover: FailoverDetection,
     review: ProtectionReview,
 
     watches: LeaseWatches<S>,
-    /// The calls that wait until the server grants leases.
-    paused_calls: BTreeMap<RequestId, Entry<S>>,
 }
 
 /// The other parts of a node that its protections read or change.
@@ -118,20 +112,18 @@ impl<S> NodeProtections<S> {
             server: KnownServer::default(),
             identity: ServerIdentity::new(topology),
             restart: RestartState::new(has_guard),
-            long_guard: settings.restart_guard.map(Quarantine::new),
+            quarantine: settings.restart_guard.map(Quarantine::new),
             eviction: settings
                 .refuses_eviction
                 .then(|| EvictionWatch::new(has_guard)),
             failover: FailoverDetection::default(),
             review: ProtectionReview::new(settings),
             watches: LeaseWatches::new(),
-            paused_calls: BTreeMap::new(),
         }
     }
 
-    /// Ends all parked requests, because the node stops.
+    /// Ends all watches, because the node stops.
     pub(crate) fn stop(&mut self, cause: &Cause, out: &mut Outbox<S>) {
-        self.wake_paused_calls(out);
         self.watches.stop(cause, out);
     }
 
@@ -145,9 +137,10 @@ impl<S> NodeProtections<S> {
         self.restart.is_on()
     }
 
-    /// Returns whether the primary behind a plain URL has a replica, or has had one.
+    /// Returns whether the primary behind a plain URL may have had a replica, which may replace it.
     pub(crate) fn is_replicated(&self) -> bool {
-        self.failover.is_replicated(&self.identity)
+        let primary = self.identity.primary();
+        primary.is_some_and(|ids| ids.has_backlog() || self.server.has_had_replica())
     }
 
     #[inline]
@@ -217,8 +210,8 @@ impl<S> NodeProtections<S> {
         let key = key.or_else(|| self.watches.any_key());
         let key = key.or_else(|| self.restart.recent_key()).cloned();
 
-        // A long guard cannot do without `INFO`, so its dial fails at a proxy that closes the connection.
-        let may_be_proxy = self.server.may_be_proxy() && self.long_guard.is_none();
+        // A quarantine cannot do without `INFO`, so its dial fails at a proxy that closes the connection.
+        let may_be_proxy = self.server.may_be_proxy() && self.quarantine.is_none();
         let query = DialQuery::new(has_guard, key, self.topology, may_be_proxy);
         Some(match &self.eviction {
             Some(eviction) => query.with_evictions(eviction.query(now)),
@@ -239,8 +232,15 @@ impl<S> NodeProtections<S> {
 
     /// Returns whether a dial with this result must open further connections, and take the current
     /// one of the primaries that they lead to.
+    ///
+    /// A server that this node has known without a replica has only restarted. Further connections
+    /// would delay the restores of held leases there, and load it with handshakes.
     pub(crate) fn must_compare(&self, greeting: &Greeting) -> bool {
-        self.follows_address() && self.failover.must_compare(&self.identity, greeting)
+        let was_alone = self.identity.primary().is_some() && !self.is_replicated();
+        let ids = greeting.server.replication_ids.as_ref();
+        let is_still_alone = was_alone && !ids.is_some_and(ReplicationIds::has_backlog);
+
+        self.follows_address() && !is_still_alone && may_be_replaced(greeting)
     }
 
     /// Decides about the connection of a dial.
@@ -297,12 +297,19 @@ impl<S> NodeProtections<S> {
             node.out.push(Output::Notice(Notice::NewPrimary));
         }
 
-        if let Some(guard) = &mut self.long_guard {
-            long_guard::on_greeting(guard, now, greeting, node);
+        if let Some(guard) = &mut self.quarantine {
+            quarantine::on_greeting(guard, now, greeting, node);
         }
         self.review.on_run(&greeting.run, &greeting.server);
-        self.review
-            .on_shared_state(node.health.protections().against(Hazard::Failover));
+        if self.server.replicated() == Replicated::Unknown {
+            let shared = node.health.protections();
+            let has_seen_replica = self
+                .review
+                .on_shared_state(shared.against(Hazard::Failover));
+            if has_seen_replica {
+                self.server.expect_replica();
+            }
+        }
 
         let change = self.identity.on_greeting(now, greeting);
         self.on_change(change, node);
@@ -339,7 +346,7 @@ impl<S> NodeProtections<S> {
 
         let is_current = node.connections.is_current(generation);
         if reply.asked.asks(Topics::INFO | Topics::EVICTION) {
-            self.watch_evictions(now, is_current, &reply.server, node.out);
+            self.watch_evictions(now, is_current, &reply.server);
         }
 
         // A retired connection may lead to another server.
@@ -365,7 +372,7 @@ impl<S> NodeProtections<S> {
     /// Reports the protection that follows from the replicas of the current connection.
     #[inline]
     pub(crate) fn report_failover(&mut self, node: &mut NodeParts<'_, S>) {
-        self.review.report_failover(self.server.state(), node);
+        self.review.report_failover(&self.server, node);
     }
 
     fn watch_primary(
@@ -378,7 +385,8 @@ impl<S> NodeProtections<S> {
         if let Some(ids) = &reply.server.replication_ids
             && connections.is_current(generation)
         {
-            self.failover.on_ids(&self.identity, ids);
+            let has_had_replica = self.server.has_had_replica();
+            self.failover.on_ids(&self.identity, ids, has_had_replica);
             self.identity.on_primary(now, generation, ids);
         }
         if reply.confirming() > 0 {
@@ -400,13 +408,7 @@ impl<S> NodeProtections<S> {
     }
 
     #[inline]
-    fn watch_evictions(
-        &mut self,
-        now: Instant,
-        is_current: bool,
-        reply: &ServerState,
-        out: &mut Outbox<S>,
-    ) {
+    fn watch_evictions(&mut self, now: Instant, is_current: bool, reply: &ServerState) {
         let Some(eviction) = &mut self.eviction else {
             return;
         };
@@ -414,14 +416,8 @@ impl<S> NodeProtections<S> {
             return eviction.on_late_count(now, reply.evicted_keys.unwrap_or(0));
         }
 
-        let Some(has_grown) = eviction.on_reply(now, reply) else {
-            return;
-        };
-        self.watches.on_count(now, has_grown);
-
-        // The calls that wait for the end of the evictions fail at their next attempt.
-        if has_grown {
-            self.wake_paused_calls(out);
+        if let Some(has_grown) = eviction.on_reply(now, reply) {
+            self.watches.on_count(now, has_grown);
         }
     }
 
@@ -518,8 +514,8 @@ impl<S> NodeProtections<S> {
     /// a result at a primary.
     #[inline]
     pub(crate) fn may_refuse(&self) -> bool {
-        let has_pause = self.restart.may_refuse() || self.failover.is_paused();
-        has_pause || self.long_guard.is_some() || self.can_evict()
+        let has_pause = self.restart.may_refuse() || self.pause().is_some();
+        has_pause || self.quarantine.is_some() || self.can_evict()
     }
 
     /// Returns why a request must not be written. Each request passes this check.
@@ -536,7 +532,7 @@ impl<S> NodeProtections<S> {
             ServerRole::WasReplica if role::is_refused(request) => return None,
             _ => {}
         }
-        if let Some(guard) = &self.long_guard
+        if let Some(guard) = &self.quarantine
             && let Err(fault) = request.check(guard, now)
         {
             return Some(fault);
@@ -546,9 +542,22 @@ impl<S> NodeProtections<S> {
             let eviction = self.eviction.as_ref().filter(|it| it.is_recent(now))?;
             eviction.refusal(now, self.server.state(), request)
         };
+        let pause = || self.pause().filter(|_| request.needs_open_server());
+
         let cause = self.restart.refusal(request);
-        let cause = cause.or_else(|| self.failover.refusal(request));
+        let cause = cause.or_else(|| pause().map(Problem::cause));
         cause.or_else(evicting).map(Fault::NotExecuted)
+    }
+
+    /// Returns why all new leases wait. After an eviction, only those wait that it puts at risk.
+    fn pause(&self) -> Option<Problem> {
+        if self.restart.is_guarded() {
+            Some(Problem::Starting)
+        } else if self.failover.is_paused() {
+            Some(Problem::LostReplica)
+        } else {
+            None
+        }
     }
 
     /// Returns what the server must be asked before this request is written or refused.
@@ -619,57 +628,21 @@ impl<S> NodeProtections<S> {
     }
 }
 
-/// The pause, and the requests that are parked.
+/// Queries on the connection in use.
 impl<S> NodeProtections<S> {
-    /// Keeps the watch of a lease, or a call that waits until the server grants leases.
-    #[cold]
-    pub(crate) fn park(&mut self, now: Instant, entry: Entry<S>, node: &mut NodeParts<'_, S>) {
-        if entry.request.kind == RequestKind::RestartWatch {
-            self.watches.park(entry, node.out);
-            return self.wake_for_key_check(node.out);
-        }
-
-        // Without a connection, nothing would end the pause.
-        if !self.is_paused() || node.connections.current().is_none() {
-            return node.out.deliver(entry.end_try(Ok(Reply::Ok)));
-        }
-
-        // After a restart, the queries are under way. After an eviction, the first call begins them.
-        let begins_queries = self.paused_calls.is_empty() && !self.restart.may_refuse();
-        self.paused_calls.insert(entry.id, entry);
-        if begins_queries {
+    /// Notes that a request was refused. After an eviction, the first one begins the queries.
+    pub(crate) fn on_refused(&mut self, now: Instant, node: &mut NodeParts<'_, S>) {
+        let begins_queries = self
+            .eviction
+            .as_mut()
+            .is_some_and(EvictionWatch::on_refused);
+        if begins_queries && !self.restart.may_refuse() {
             self.plan_query(now, node);
         }
     }
 
-    /// Returns the sink of a parked request that its caller does not wait for any more.
-    pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
-        let watch = self.watches.cancel(id);
-        watch.or_else(|| self.paused_calls.remove(&id)?.sink)
-    }
-
-    /// Returns whether grants wait: after a restart, a promotion, an eviction or a lost replica.
-    pub(crate) fn is_paused(&self) -> bool {
-        self.restart.is_guarded() || self.eviction_wait().is_some() || self.failover.is_paused()
-    }
-
-    fn eviction_wait(&self) -> Option<Instant> {
-        self.eviction.as_ref()?.wait_until(self.server.state())
-    }
-
-    /// Lets the calls go on that wait for the end of the pause.
-    pub(crate) fn wake_paused_calls(&mut self, out: &mut Outbox<S>) {
-        for call in mem::take(&mut self.paused_calls).into_values() {
-            out.deliver(call.end_try(Ok(Reply::Ok)));
-        }
-    }
-
-    /// Asks for the next query on the current connection, or lets the calls go on that wait for it.
-    pub(crate) fn plan_query(&mut self, now: Instant, node: &mut NodeParts<'_, S>) {
-        if !self.is_paused() {
-            self.wake_paused_calls(node.out);
-        }
-
+    /// Asks for the next query on the current connection, if one is needed.
+    pub(crate) fn plan_query(&self, now: Instant, node: &mut NodeParts<'_, S>) {
         let query = self.restart.next_query(now);
         let query = query.or_else(|| self.next_info(now).map(GuardQuery::Run));
         if let Some(query) = query
@@ -681,19 +654,30 @@ impl<S> NodeProtections<S> {
     }
 
     /// Returns when to repeat the queries of the dial: while calls wait after an eviction, and while
-    /// a long guard lacks the age of the server.
+    /// a quarantine lacks the age of the server.
     fn next_info(&self, now: Instant) -> Option<Instant> {
-        if let Some(until) = self.eviction_wait()
-            && !self.paused_calls.is_empty()
+        if let Some(eviction) = &self.eviction
+            && let Some(until) = eviction.awaited_until(self.server.state())
         {
             return Some(until.min(now.saturating_add(QUERY_INTERVAL)));
         }
-        long_guard::next_query(self.long_guard.as_ref()?, now)
+        quarantine::next_query(self.quarantine.as_ref()?, now)
     }
 }
 
-/// Key checks.
+/// Watches and key checks.
 impl<S> NodeProtections<S> {
+    /// Keeps the watch of a lease.
+    pub(crate) fn park(&mut self, entry: Entry<S>, out: &mut Outbox<S>) {
+        self.watches.park(entry, out);
+        self.wake_for_key_check(out);
+    }
+
+    /// Returns the sink of a watch that its lease does not need any more.
+    pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
+        self.watches.cancel(id)
+    }
+
     /// Returns whether held leases must reach the server soon after a restart.
     pub(crate) fn has_watches(&self) -> bool {
         !self.watches.is_empty() && self.restart.is_supported()

@@ -205,23 +205,21 @@ impl RestartState {
 
 /// Acquires and restores.
 impl RestartState {
-    /// Returns whether [`refusal`](Self::refusal) refuses any request but a restore.
+    /// Returns whether the server has its guard, or has not told its run.
     #[inline]
     pub(crate) const fn may_refuse(&self) -> bool {
         self.is_guarded() || matches!(self.run, RunState::Unavailable(_))
     }
 
-    /// Returns why a request must not be written.
+    /// Returns why a request must not be written to a server that has not told its run.
     pub(crate) fn refusal(&self, request: &Request) -> Option<Cause> {
-        let cause = match &self.run {
-            // An extension could find its key missing before its lease has heard of the restart.
-            RunState::Unavailable(cause) if request.extends_lease() => cause.clone(),
-            _ if !request.needs_open_server() => return None,
-            RunState::Unavailable(cause) => cause.clone(),
-            _ if self.is_guarded() => Problem::Starting.cause(),
-            _ => return None,
+        let RunState::Unavailable(cause) = &self.run else {
+            return None;
         };
-        Some(cause)
+
+        // An extension could find its key missing before its lease has heard of the restart.
+        let must_wait = request.needs_open_server() || request.extends_lease();
+        must_wait.then(|| cause.clone())
     }
 
     /// Returns whether a key that is restored now can get its proof.

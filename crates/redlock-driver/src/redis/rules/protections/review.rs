@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use super::NodeParts;
-use crate::redis::codec::{
-    ListSource, Replication, ReplicationIds, RunReply, ServerState, Support,
-};
+use super::known_server::{KnownServer, Replicated};
+use crate::redis::codec::{ListSource, Replication, RunReply, ServerState, Support};
 use crate::redis::rules::outbox::{Notice, Output};
 use crate::redis::rules::sentinel::SentinelState;
 use crate::redis::sentinel::rules::replicas::Candidates;
@@ -16,23 +15,12 @@ pub(crate) struct ProtectionReview {
     settings: NodeSettings,
     /// Whether holders read their keys, and so hear of a restart or an eviction in time.
     short_guard: Protection,
-    replication: Replicated,
     /// Whether the last list has a replica that is online.
     has_online_replica: bool,
     /// The addresses of the replicas that were online last. Empty if they were only counted.
     last_online: Vec<Arc<str>>,
     /// The states of the last review.
     last: Protections,
-}
-
-/// Whether a failover can happen.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Replicated {
-    Unknown,
-    No,
-    /// The server has a replica. Or it has a backlog, and this client has seen a replica or the
-    /// server was promoted.
-    Yes,
 }
 
 /// For which replicas the writes of a connection wait.
@@ -50,7 +38,6 @@ impl ProtectionReview {
         Self {
             settings,
             short_guard: Protection::Unknown,
-            replication: Replicated::Unknown,
             has_online_replica: false,
             last_online: Vec::new(),
             last: Protections::default(),
@@ -73,63 +60,34 @@ impl ProtectionReview {
     }
 
     /// Takes the protection against a failover that the other connections of the manager have found.
+    /// Returns whether they have seen a replica.
     ///
     /// A new queue or a call of `verify` has never seen a replica that is gone. It would otherwise
     /// report that the protection is not needed.
-    pub(crate) fn on_shared_state(&mut self, failover: &Protection) {
-        if self.replication != Replicated::Unknown {
-            return;
-        }
-
+    pub(crate) fn on_shared_state(&mut self, failover: &Protection) -> bool {
         match failover {
-            Protection::InForce | Protection::Off(OffReason::NoReplica) => {}
+            Protection::InForce | Protection::Off(OffReason::NoReplica) => true,
             Protection::Off(
                 OffReason::ReplicasMissing(addresses) | OffReason::ReplicasLeftOut(addresses),
-            ) => self.last_online.clone_from(addresses),
-            Protection::Unknown | Protection::NotNeeded | Protection::Off(_) => return,
+            ) => {
+                self.last_online.clone_from(addresses);
+                true
+            }
+            Protection::Unknown | Protection::NotNeeded | Protection::Off(_) => false,
         }
-        self.replication = Replicated::Yes;
     }
 
     /// Takes the reply to a query. Returns whether it says anything about replicas.
     #[inline]
     pub(crate) fn on_reply(&mut self, reply: &ServerState) -> bool {
-        let list = reply.replication.as_ref();
-        let Some(list) = list.filter(|it| it.is_primary && it.source != ListSource::Hidden) else {
+        let Some(list) = reply.list_of_primary() else {
             return reply.wait != Support::NotAsked || reply.info == Support::Closes;
         };
 
-        // While a server loads its data, it has a backlog even if it has never had a replica.
-        if reply
-            .replication_ids
-            .as_ref()
-            .is_some_and(ReplicationIds::is_loading)
-        {
-            return false;
-        }
-
-        self.has_online_replica = list.online.iter().any(|it| !it.is_backup());
+        self.has_online_replica = list.has_online_replica();
         if self.has_online_replica {
             self.remember_online(list);
         }
-
-        // While the first replica of a lone server waits for its copy, no protection has ended.
-        let is_replica_returning = list.count_syncing() > 0 && self.replication != Replicated::No;
-        let is_replica_expected = list.in_cluster > 0 || list.has_failed_replica;
-        let has_replica = self.has_online_replica || is_replica_returning || is_replica_expected;
-
-        // A backup leaves a backlog too, so that alone is no sign of a replica.
-        let has_seen_replica = self.replication == Replicated::Yes;
-        let has_had_replica = match &reply.replication_ids {
-            Some(ids) => ids.has_backlog() && (has_seen_replica || ids.was_promoted()),
-            None => has_seen_replica,
-        };
-
-        self.replication = if has_replica || has_had_replica {
-            Replicated::Yes
-        } else {
-            Replicated::No
-        };
         true
     }
 
@@ -160,7 +118,7 @@ impl ProtectionReview {
 
     /// Reports the protection that follows from the replicas of the current connection.
     #[inline]
-    pub(crate) fn report_failover<S>(&mut self, server: &ServerState, node: &mut NodeParts<'_, S>) {
+    pub(crate) fn report_failover<S>(&mut self, server: &KnownServer, node: &mut NodeParts<'_, S>) {
         let Some(connection) = node.connections.current() else {
             return;
         };
@@ -220,13 +178,14 @@ impl ProtectionReview {
     #[inline]
     fn against_failover(
         &self,
-        server: &ServerState,
+        known: &KnownServer,
         confirmation: Confirmation,
         candidates: Option<&Candidates>,
     ) -> Protection {
+        let server = known.state();
         let lacks_wait = server.wait.refusal().is_some() || server.info == Support::Closes;
         let is_replica_expected = candidates.is_some_and(|it| it.promotable().next().is_some());
-        let is_alone = self.replication == Replicated::No && !is_replica_expected;
+        let is_alone = known.replicated() == Replicated::No && !is_replica_expected;
         let has_only_read_replicas = candidates.is_some_and(Candidates::have_all_priority_0);
 
         match confirmation {
@@ -244,7 +203,7 @@ impl ProtectionReview {
             // The server may yet refuse the first `WAIT`.
             Confirmation::Enough if server.wait == Support::NotAsked => Protection::Unknown,
             Confirmation::Enough => Protection::InForce,
-            Confirmation::None if self.replication == Replicated::Unknown => Protection::Unknown,
+            Confirmation::None if known.replicated() == Replicated::Unknown => Protection::Unknown,
             Confirmation::None => Protection::Off(self.missing_replicas(candidates)),
         }
     }

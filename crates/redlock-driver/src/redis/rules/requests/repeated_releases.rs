@@ -290,7 +290,7 @@ impl<S> PendingReleases<S> {
     /// Puts up to `room` releases that are due on the connection in use, if there is one. Gives up
     /// those whose keys must have expired, and asks for a timeout for the others.
     ///
-    /// A silent server may have all earlier copies in its backlog, so it gets a probe instead.
+    /// A silent server may have all earlier copies in its backlog, so it gets a ping instead.
     pub(crate) fn send_due(
         &mut self,
         now: Instant,
@@ -317,9 +317,9 @@ impl<S> PendingReleases<S> {
             let failures = release.entry.repeat.as_ref().map_or(0, |it| it.failures);
             let awaits_server = is_server_silent && failures >= MAX_TRIES_IN_SILENCE;
             if awaits_server && connection.len() == 0 {
-                let mut probe = Entry::probe_for(&release.entry.request);
-                probe.reply_timeout = release.entry.reply_timeout;
-                send(now, probe, connection, out);
+                let mut ping = Entry::ping_for(&release.entry.request);
+                ping.reply_timeout = release.entry.reply_timeout;
+                send(now, ping, connection, out);
             }
 
             if now < release.due_at {

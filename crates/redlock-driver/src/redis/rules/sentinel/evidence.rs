@@ -1,9 +1,9 @@
-//! Defers each reply of a primary until there is evidence that no planned failover loses it.
+//! Holds each reply of a primary until there is evidence that no planned failover loses it.
 //!
 //! A reply *counts* if the reports of all sentinels *cover* it (see [`ReportCoverage`]), or if all
 //! *candidates*, the replicas that a sentinel could promote, confirm it. Other replicas are *left
 //! out*. Replicas are asked only while a sentinel is missing or late, by a *confirmation query*.
-//! At a periodic *review*, deferred replies near their deadline fail, and the node repeats the
+//! At a periodic *review*, held replies near their deadline fail, and the node repeats the
 //! confirmation queries for the others.
 //!
 //! The times in this file decide when replicas are asked, and not whether a reply counts.
@@ -16,7 +16,7 @@ use std::time::Duration;
 use redlock_core::{Instant, Reply};
 
 use super::coverage::{ReportCoverage, WaitPermission};
-use super::deferred_reply::{DeferredReply, ExpiredReply};
+use super::held_reply::{ExpiredReply, HeldReply};
 use crate::redis::rules::pipeline::{
     BatchId, EndedTry, Entry, Liveness, Pipeline, ReplicaConfirmation, Wait, wait_timeout,
 };
@@ -27,10 +27,10 @@ use crate::request::RequestId;
 /// The replies of a node that lack evidence, and the state of its confirmation queries.
 ///
 /// Only [`take_counted`](Self::take_counted) returns replies that a caller may get. After it, a
-/// review is planned if and only if a reply is deferred.
+/// review is planned if and only if a reply is held.
 pub(crate) struct Evidence<S> {
     /// In the order in which they were read.
-    deferred: VecDeque<DeferredReply<S>>,
+    held: VecDeque<HeldReply<S>>,
     coverage: ReportCoverage,
     review_at: Option<Instant>,
     /// The last confirmation, if it was not enough.
@@ -42,9 +42,9 @@ pub(crate) struct Evidence<S> {
 /// The requests of a connection that are a reason for a confirmation query.
 #[derive(Clone, Copy)]
 pub(crate) enum ConfirmationScope {
-    /// Those whose replies are deferred, or have yet to come.
+    /// Those whose replies are held, or have yet to come.
     All,
-    /// Those whose replies are deferred and have had no confirmation query. The others wait for the
+    /// Those whose replies are held and have had no confirmation query. The others wait for the
     /// next review.
     NotAsked,
 }
@@ -57,7 +57,7 @@ pub(crate) struct ConfirmationFindings {
 }
 
 /// The result of a review.
-pub(crate) struct DeferredReview<S> {
+pub(crate) struct HeldReview<S> {
     pub(crate) is_sentinel_late: bool,
     pub(crate) expired: Vec<ExpiredReply<S>>,
 }
@@ -66,7 +66,7 @@ pub(crate) struct DeferredReview<S> {
 impl<S> Evidence<S> {
     pub(crate) fn new() -> Self {
         Self {
-            deferred: VecDeque::new(),
+            held: VecDeque::new(),
             coverage: ReportCoverage::default(),
             review_at: None,
             failed_confirmation: None,
@@ -74,42 +74,41 @@ impl<S> Evidence<S> {
         }
     }
 
-    /// Returns whether a reply that was just read has to be deferred.
+    /// Returns whether a reply that was just read has to be held.
     #[inline]
-    pub(crate) fn must_defer(
+    pub(crate) fn must_hold(
         &self,
         now: Instant,
         view: &View,
         batch: BatchId,
         ended: &EndedTry<S>,
     ) -> bool {
-        // While others are deferred, a covered reply goes behind them, to keep the order.
-        if self.deferred.is_empty() && self.coverage.covers(view, now, batch.generation) {
+        // While others are held, a covered reply goes behind them, to keep the order.
+        if self.held.is_empty() && self.coverage.covers(view, now, batch.generation) {
             return false;
         }
 
         // A failure promises nothing that a failover could undo.
         let has_failed = matches!(ended.reply(), Err(_) | Ok(Reply::Error(_)));
-        // No caller relies on an unwanted reply, such as that to a probe or a cancelled request.
+        // No caller relies on an unwanted reply, such as that to a ping or a cancelled request.
         !has_failed && ended.entry().is_wanted()
     }
 
-    /// Defers a reply that was just read.
-    pub(crate) fn defer(&mut self, now: Instant, batch: BatchId, ended: EndedTry<S>) {
-        self.deferred
-            .push_back(DeferredReply::new(now, batch, ended));
+    /// Holds a reply that was just read.
+    pub(crate) fn hold(&mut self, now: Instant, batch: BatchId, ended: EndedTry<S>) {
+        self.held.push_back(HeldReply::new(now, batch, ended));
         self.coverage.on_reply(now);
     }
 
     /// Takes out the replies that count, and plans the review of the others.
-    pub(crate) fn take_counted(&mut self, now: Instant, view: &View) -> Vec<DeferredReply<S>> {
+    pub(crate) fn take_counted(&mut self, now: Instant, view: &View) -> Vec<HeldReply<S>> {
         self.coverage.on_view(view);
 
-        let counted = take_if(&mut self.deferred, |deferred| {
+        let counted = take_if(&mut self.held, |held| {
             let is_covered = self
                 .coverage
-                .covers(view, deferred.read_at(), deferred.generation());
-            is_covered || deferred.is_confirmed(view)
+                .covers(view, held.read_at(), held.generation());
+            is_covered || held.is_confirmed(view)
         });
 
         self.plan_review(now, view);
@@ -117,38 +116,36 @@ impl<S> Evidence<S> {
     }
 
     /// Takes out the reply to a request that its caller does not wait for any more.
-    pub(crate) fn remove(&mut self, id: RequestId) -> Option<DeferredReply<S>> {
+    pub(crate) fn remove(&mut self, id: RequestId) -> Option<HeldReply<S>> {
         let index = self
             .entries()
             .position(|entry| entry.id == id && entry.sink.is_some())?;
-        self.deferred.remove(index)
+        self.held.remove(index)
     }
 
     /// Takes out all replies and forgets their confirmation queries, because the node leaves its
     /// primary.
-    pub(crate) fn take_all(&mut self) -> VecDeque<DeferredReply<S>> {
+    pub(crate) fn take_all(&mut self) -> VecDeque<HeldReply<S>> {
         self.coverage.forget_replies();
         self.review_at = None;
         self.failed_confirmation = None;
         self.failed_at = None;
-        mem::take(&mut self.deferred)
+        mem::take(&mut self.held)
     }
 
-    /// Returns the requests whose replies are deferred.
+    /// Returns the requests whose replies are held.
     #[inline]
     pub(crate) fn entries(&self) -> impl ExactSizeIterator<Item = &Entry<S>> {
-        self.deferred.iter().map(DeferredReply::entry)
+        self.held.iter().map(HeldReply::entry)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.deferred.is_empty()
+        self.held.is_empty()
     }
 
-    /// Returns whether a reply is deferred that has come on the connection of this generation.
+    /// Returns whether a reply is held that has come on the connection of this generation.
     pub(crate) fn has_reply_from(&self, generation: u64) -> bool {
-        self.deferred
-            .iter()
-            .any(|deferred| deferred.generation() == generation)
+        self.held.iter().any(|held| held.generation() == generation)
     }
 
     /// Returns whether evidence was missing within the last `span`. `confirming_since` is when the
@@ -214,23 +211,16 @@ impl<S> Evidence<S> {
         }
 
         // Without a request in the scope, there is no timeout and no query.
-        let deferred = self
-            .deferred
-            .iter()
-            .filter(|it| it.generation() == generation);
+        let held = self.held.iter().filter(|it| it.generation() == generation);
         let timeout = match scope {
             ConfirmationScope::All => {
                 let unanswered = connection.entries().chain(waiting);
-                let all = deferred.map(DeferredReply::entry).chain(unanswered);
+                let all = held.map(HeldReply::entry).chain(unanswered);
                 wait_timeout::for_sentinel(now, view.reply_time, all)?
             }
             ConfirmationScope::NotAsked => {
-                let not_asked = deferred.filter(|it| !it.were_replicas_asked());
-                wait_timeout::for_sentinel(
-                    now,
-                    view.reply_time,
-                    not_asked.map(DeferredReply::entry),
-                )?
+                let not_asked = held.filter(|it| !it.were_replicas_asked());
+                wait_timeout::for_sentinel(now, view.reply_time, not_asked.map(HeldReply::entry))?
             }
         };
 
@@ -267,13 +257,13 @@ impl<S> Evidence<S> {
         mut confirmation: ReplicaConfirmation,
     ) -> ConfirmationFindings {
         let mut is_enough = true;
-        for deferred in self
-            .deferred
+        for held in self
+            .held
             .iter_mut()
             .filter(|it| it.is_written_by_end_of(batch))
         {
-            deferred.on_confirmation(Arc::clone(&confirmation.confirming));
-            is_enough &= deferred.has_enough_replicas(view);
+            held.on_confirmation(Arc::clone(&confirmation.confirming));
+            is_enough &= held.has_enough_replicas(view);
         }
 
         // A replica that is left out may have ended the `WAIT` before a slower one has confirmed.
@@ -314,7 +304,7 @@ impl<S> Evidence<S> {
 
     /// Plans a review for when a sentinel becomes late, or after an interval if one is already.
     fn plan_review(&mut self, now: Instant, view: &View) {
-        if self.deferred.is_empty() {
+        if self.held.is_empty() {
             self.review_at = None;
             return;
         }
@@ -328,7 +318,7 @@ impl<S> Evidence<S> {
         }
     }
 
-    /// Returns how long after `now` the deferred replies need their next review.
+    /// Returns how long after `now` the held replies need their next review.
     fn review_interval(&self, now: Instant) -> Duration {
         if self.failed_confirmation.is_none() {
             return REVIEW_INTERVAL;
@@ -336,7 +326,7 @@ impl<S> Evidence<S> {
 
         // A missing replica takes seconds to come. Meanwhile callers pile up, and at the usual
         // interval their queries would overload the sentinels.
-        let awaited = self.deferred.iter().filter(|it| it.entry().sink.is_some());
+        let awaited = self.held.iter().filter(|it| it.entry().sink.is_some());
         let Some(deadline) = awaited.map(|it| it.deadline(now)).min() else {
             return UNCONFIRMED_INTERVAL;
         };
@@ -346,7 +336,7 @@ impl<S> Evidence<S> {
         until_expiry.clamp(REVIEW_INTERVAL, UNCONFIRMED_INTERVAL)
     }
 
-    /// Begins a review, or returns `None` if none is due or no reply is deferred. If a sentinel is
+    /// Begins a review, or returns `None` if none is due or no reply is held. If a sentinel is
     /// late, takes out the replies that expire. `current` is the generation of the connection in
     /// use.
     ///
@@ -357,9 +347,9 @@ impl<S> Evidence<S> {
         now: Instant,
         view: &View,
         current: Option<u64>,
-    ) -> Option<DeferredReview<S>> {
+    ) -> Option<HeldReview<S>> {
         let due = self.review_at.take_if(|at| now >= *at);
-        if due.is_none() || self.deferred.is_empty() {
+        if due.is_none() || self.held.is_empty() {
             return None;
         }
 
@@ -371,7 +361,7 @@ impl<S> Evidence<S> {
             Vec::new()
         };
 
-        Some(DeferredReview {
+        Some(HeldReview {
             is_sentinel_late,
             expired,
         })
@@ -385,16 +375,16 @@ impl<S> Evidence<S> {
         view: &View,
         current: Option<u64>,
     ) -> Vec<ExpiredReply<S>> {
-        let expired = take_if(&mut self.deferred, |deferred| {
-            let is_deadline_near = deferred.deadline(now) <= now.saturating_add(EXPIRY_MARGIN);
+        let expired = take_if(&mut self.held, |held| {
+            let is_deadline_near = held.deadline(now) <= now.saturating_add(EXPIRY_MARGIN);
 
             // Without the permission to ask replicas, a reply waits for the reports alone.
-            let needs_replicas = self.coverage.may_ask_replicas(view, deferred.generation());
+            let needs_replicas = self.coverage.may_ask_replicas(view, held.generation());
 
             // The first confirmation query of a reply may still succeed in time.
             let can_be_confirmed =
-                current == Some(deferred.generation()) && view.candidates().is_some();
-            let awaits_first_confirmation = can_be_confirmed && !deferred.were_replicas_asked();
+                current == Some(held.generation()) && view.candidates().is_some();
+            let awaits_first_confirmation = can_be_confirmed && !held.were_replicas_asked();
 
             is_deadline_near && needs_replicas && !awaits_first_confirmation
         });
@@ -402,10 +392,7 @@ impl<S> Evidence<S> {
         if !expired.is_empty() {
             self.failed_at = Some(now);
         }
-        expired
-            .into_iter()
-            .map(|deferred| deferred.expire(view))
-            .collect()
+        expired.into_iter().map(|held| held.expire(view)).collect()
     }
 }
 

@@ -96,9 +96,9 @@ fn grant() -> Request {
     set(1, 1_000)
 }
 
-fn deferring(request: Request) -> Evidence<()> {
+fn holding(request: Request) -> Evidence<()> {
     let mut evidence = Evidence::new();
-    evidence.defer(NOW, BATCH, yes(request));
+    evidence.hold(NOW, BATCH, yes(request));
     evidence
 }
 
@@ -122,7 +122,7 @@ fn counts(evidence: &mut Evidence<()>, view: &View) -> bool {
 
 /// Returns whether a grant counts after the confirmation query at the end of this batch.
 fn counts_after(view: &View, batch: BatchId, confirmation: ReplicaConfirmation) -> bool {
-    let mut evidence = deferring(grant());
+    let mut evidence = holding(grant());
     evidence.on_confirmation(NOW, view, batch, confirmation);
     counts(&mut evidence, view)
 }
@@ -167,17 +167,17 @@ fn reply_counts_if_all_reports_cover_the_time_at_which_it_was_read() {
         (partial(100), false),
         (no_reports, false),
     ] {
-        let is_deferred = Evidence::new().must_defer(NOW, &view, BATCH, &yes(grant()));
-        assert_eq!(is_deferred, !expected, "{view:?}");
+        let is_held = Evidence::new().must_hold(NOW, &view, BATCH, &yes(grant()));
+        assert_eq!(is_held, !expected, "{view:?}");
 
-        let counted = deferring(grant()).take_counted(at(500), &view);
+        let counted = holding(grant()).take_counted(at(500), &view);
         assert_eq!(counted.len(), usize::from(expected), "{view:?}");
     }
 }
 
 #[test]
-fn covered_reply_does_not_overtake_a_deferred_one() {
-    assert!(deferring(grant()).must_defer(NOW, &complete(100), BATCH, &yes(grant())));
+fn covered_reply_does_not_overtake_a_held_one() {
+    assert!(holding(grant()).must_hold(NOW, &complete(100), BATCH, &yes(grant())));
 }
 
 #[test]
@@ -190,8 +190,8 @@ fn only_failures_and_unwanted_replies_need_no_evidence() {
         (None, Ok(Reply::Ok), false),
     ] {
         let ended = Entry::new(RequestId(1), grant(), sink).end_try(result);
-        let is_deferred = Evidence::new().must_defer(NOW, &partial(100), BATCH, &ended);
-        assert_eq!(is_deferred, expected, "{:?}", ended.reply());
+        let is_held = Evidence::new().must_hold(NOW, &partial(100), BATCH, &ended);
+        assert_eq!(is_held, expected, "{:?}", ended.reply());
     }
 }
 
@@ -224,7 +224,7 @@ fn confirmations_count_only_once_the_replicas_are_listed() {
         replicas: KnownReplicas::Unknown,
         ..partial(100)
     };
-    let evidence = &mut deferring(grant());
+    let evidence = &mut holding(grant());
     evidence.on_confirmation(NOW, &unlisted, BATCH, confirmed_by(BOTH));
 
     assert!(!counts(evidence, &unlisted));
@@ -237,7 +237,7 @@ fn reply_needs_a_confirmation_also_without_candidates() {
         replicas: KnownReplicas::Listed(Candidates::default()),
         ..partial(100)
     };
-    assert!(!counts(&mut deferring(grant()), &view));
+    assert!(!counts(&mut holding(grant()), &view));
     assert!(counts_after(&view, BATCH, confirmed_by("")));
 }
 
@@ -260,7 +260,7 @@ fn replica_that_is_not_in_sync_must_confirm_only_grants() {
         (delete(1, 1_000), true),
         (read, true),
     ] {
-        let evidence = &mut deferring(request.clone());
+        let evidence = &mut holding(request.clone());
         evidence.on_confirmation(NOW, &view, BATCH, confirmed_by("a:1"));
         assert_eq!(counts(evidence, &view), expected, "{request:?}");
     }
@@ -281,7 +281,7 @@ fn other_reports_are_enough_if_the_user_may_not_list_replicas() {
             replicas: KnownReplicas::Forbidden,
             ..partial(until)
         };
-        assert_eq!(counts(&mut deferring(grant()), &view), expected);
+        assert_eq!(counts(&mut holding(grant()), &view), expected);
     }
 }
 
@@ -301,7 +301,7 @@ fn refusal_ends_when_a_later_connection_accepts_wait() {
         (2, WaitPermission::Unchanged),
         (3, WaitPermission::Restored),
     ] {
-        let evidence = &mut deferring(grant());
+        let evidence = &mut holding(grant());
         evidence.on_confirmation(NOW, &view, BATCH, refused());
         let findings = evidence.on_confirmation(NOW, &view, batch(generation, 6), confirmed_by(""));
 
@@ -314,14 +314,14 @@ fn refusal_ends_when_a_later_connection_accepts_wait() {
 fn reply_that_counts_passes_others_which_keep_their_order() {
     let mut evidence = Evidence::new();
     for generation in 1..=4 {
-        evidence.defer(NOW, batch(generation, 1), yes(grant()));
+        evidence.hold(NOW, batch(generation, 1), yes(grant()));
     }
     evidence.on_confirmation(NOW, &partial(100), batch(3, 1), confirmed_by(BOTH));
 
     for (view, expected) in [(partial(100), vec![3]), (complete(100), vec![1, 2, 4])] {
         let counted = evidence.take_counted(NOW, &view);
         assert_eq!(
-            Vec::from_iter(counted.iter().map(DeferredReply::generation)),
+            Vec::from_iter(counted.iter().map(HeldReply::generation)),
             expected
         );
     }
@@ -330,7 +330,7 @@ fn reply_that_counts_passes_others_which_keep_their_order() {
 
 #[test]
 fn replicas_are_asked_only_while_a_sentinel_is_missing_or_late() {
-    let evidence = &deferring(grant());
+    let evidence = &holding(grant());
     let scope = ConfirmationScope::All;
 
     assert_eq!(awaited(evidence, 100, &partial(99), scope), Some(2));
@@ -340,7 +340,7 @@ fn replicas_are_asked_only_while_a_sentinel_is_missing_or_late() {
 
 #[test]
 fn connection_has_one_confirmation_at_a_time() {
-    let evidence = deferring(grant());
+    let evidence = holding(grant());
     let view = partial(100);
     let next = |it: &Pipeline<()>| {
         evidence.next_confirmation(NOW, &view, ConfirmationScope::All, it, iter::empty())
@@ -358,7 +358,7 @@ fn idle_connection_gets_no_confirmation_before_its_first_reply() {
     let mut idle = connection(2);
     idle.mark_untested();
 
-    let evidence = deferring(grant());
+    let evidence = holding(grant());
     let query = evidence.next_confirmation(
         NOW,
         &partial(100),
@@ -372,7 +372,7 @@ fn idle_connection_gets_no_confirmation_before_its_first_reply() {
 #[test]
 fn failed_confirmation_is_repeated_at_the_review_for_the_replicas_that_are_online() {
     let view = partial(100);
-    let evidence = &mut deferring(grant());
+    let evidence = &mut holding(grant());
     evidence.on_confirmation(NOW, &view, BATCH, confirmed_by("a:1"));
     evidence.take_counted(NOW, &view);
 
@@ -389,8 +389,8 @@ fn failed_confirmation_is_repeated_at_the_review_for_the_replicas_that_are_onlin
 
 #[test]
 fn review_after_a_failed_confirmation_comes_before_the_deadline() {
-    let mut evidence = deferring(grant());
-    evidence.defer(NOW, BATCH, yes(set(2, 200)));
+    let mut evidence = holding(grant());
+    evidence.hold(NOW, BATCH, yes(set(2, 200)));
     evidence.on_confirmation(NOW, &partial(100), BATCH, confirmed_by("a:1"));
     evidence.take_counted(NOW, &partial(100));
 
@@ -404,7 +404,7 @@ fn confirmation_that_a_left_out_replica_has_ended_is_repeated_at_once_for_both()
         behind: vec!["a:1".into()],
         ..confirmed_by("b:1")
     };
-    let evidence = &mut deferring(grant());
+    let evidence = &mut holding(grant());
     evidence.on_confirmation(NOW, &view, BATCH, confirmation);
 
     assert_eq!(evidence.next_review(), Some(NOW));
@@ -430,7 +430,7 @@ fn sentinels_are_asked_for_uncovered_replies_and_less_often_while_one_is_missing
 fn reply_expires_near_its_deadline_unless_its_first_confirmation_may_still_come() {
     let view = partial(100);
     for (now, current, expected) in [(959, 3, 0), (960, 3, 1), (960, 2, 0)] {
-        let mut evidence = deferring(grant());
+        let mut evidence = holding(grant());
         evidence.take_counted(NOW, &view);
 
         let review = evidence.review(at(now), &view, Some(current)).unwrap();
@@ -442,7 +442,7 @@ fn reply_expires_near_its_deadline_unless_its_first_confirmation_may_still_come(
 fn expired_reply_names_the_missing_evidence_and_a_release_is_repeated() {
     let view = partial(100);
     for (request, is_repeated) in [(grant(), false), (delete(1, 1_000), true)] {
-        let mut evidence = deferring(request);
+        let mut evidence = holding(request);
         evidence.on_confirmation(NOW, &view, BATCH, confirmed_by("a:1"));
         evidence.take_counted(NOW, &view);
 
@@ -470,8 +470,8 @@ fn expired_reply_names_only_sentinels_whose_reports_do_not_cover_it() {
         (partial(99), "from sentinels s:1, s:2, s:3,"),
         (unnamed, "from a sentinel,"),
     ] {
-        let deferred = DeferredReply::new(NOW, BATCH, yes(grant()));
-        let fault = deferred.expire(&view).ended.reply().clone().unwrap_err();
+        let held = HeldReply::new(NOW, BATCH, yes(grant()));
+        let fault = held.expire(&view).ended.reply().clone().unwrap_err();
         assert!(fault.cause().to_string().contains(names), "{fault:?}");
     }
 }
@@ -479,16 +479,16 @@ fn expired_reply_names_only_sentinels_whose_reports_do_not_cover_it() {
 #[test]
 fn release_that_has_removed_no_key_is_not_repeated() {
     let ended = Entry::new(RequestId(1), delete(1, 1_000), Some(())).end_try(Ok(Reply::Int(0)));
-    let expired = DeferredReply::new(NOW, BATCH, ended).expire(&partial(100));
+    let expired = HeldReply::new(NOW, BATCH, ended).expire(&partial(100));
     assert!(expired.repetition.is_none());
 }
 
 #[test]
-fn repeated_release_is_deferred_for_a_second_even_after_its_deadline() {
+fn repeated_release_is_held_for_a_second_even_after_its_deadline() {
     let view = partial(100);
     for (now, expected) in [(1_059, 0), (1_060, 1)] {
         let mut evidence = Evidence::new();
-        evidence.defer(NOW, BATCH, repeated_release());
+        evidence.hold(NOW, BATCH, repeated_release());
         evidence.take_counted(NOW, &view);
 
         let review = evidence.review(at(now), &view, None).unwrap();
@@ -507,7 +507,7 @@ fn reply_does_not_expire_while_it_waits_for_reports_alone() {
         ..complete(99)
     };
     for (view, is_sentinel_late) in [(forbidden, true), (distant, false)] {
-        let mut evidence = deferring(grant());
+        let mut evidence = holding(grant());
         evidence.take_counted(NOW, &partial(99));
 
         let review = evidence.review(at(990), &view, None).unwrap();
@@ -519,7 +519,7 @@ fn reply_does_not_expire_while_it_waits_for_reports_alone() {
 #[test]
 fn review_is_due_when_a_sentinel_becomes_late_and_every_20_ms_from_then_on() {
     let view = complete(99);
-    let mut evidence = deferring(grant());
+    let mut evidence = holding(grant());
     evidence.take_counted(NOW, &view);
 
     for due in [130, 150, 170] {
@@ -532,7 +532,7 @@ fn review_is_due_when_a_sentinel_becomes_late_and_every_20_ms_from_then_on() {
 
 #[test]
 fn planned_review_is_brought_forward_but_never_postponed() {
-    let mut evidence = deferring(grant());
+    let mut evidence = holding(grant());
     for (now, view, due) in [
         (100, complete(99), 130),
         (105, partial(99), 125),
@@ -552,7 +552,7 @@ fn confirmation_is_repeated_at_once_only_after_a_first_failure_with_a_left_out_r
         (&[""], false),
         (&["", "b:1"], false),
     ] {
-        let mut evidence = deferring(grant());
+        let mut evidence = holding(grant());
         for names in queries {
             evidence.on_confirmation(NOW, &view, BATCH, confirmed_by(names));
         }
@@ -578,7 +578,7 @@ fn confirmation_reports_an_unseen_replica_that_is_online() {
         (behind, "b:1"),
         (confirmed_by("a:1"), ""),
     ] {
-        let findings = deferring(grant()).on_confirmation(NOW, &view, BATCH, confirmation);
+        let findings = holding(grant()).on_confirmation(NOW, &view, BATCH, confirmation);
         assert_eq!(findings.seen_again.join(" "), seen_again);
     }
 }
@@ -586,7 +586,7 @@ fn confirmation_reports_an_unseen_replica_that_is_online() {
 #[test]
 fn evidence_counts_as_missing_for_a_span_after_the_last_failed_confirmation() {
     let view = partial(100);
-    let evidence = &mut deferring(grant());
+    let evidence = &mut holding(grant());
     evidence.on_confirmation(NOW, &view, BATCH, confirmed_by(BOTH));
     assert!(!was_missing(evidence, 100));
 
@@ -600,7 +600,7 @@ fn evidence_counts_as_missing_for_a_span_after_the_last_failed_confirmation() {
 #[test]
 fn evidence_counts_as_missing_once_a_reply_has_expired() {
     let view = partial(100);
-    let evidence = &mut deferring(grant());
+    let evidence = &mut holding(grant());
 
     for (now, expected) in [(500, false), (960, true)] {
         evidence.take_counted(NOW, &view);
@@ -611,7 +611,7 @@ fn evidence_counts_as_missing_once_a_reply_has_expired() {
 
 #[test]
 fn evidence_counts_as_missing_while_a_confirmation_takes_over_half_of_the_span() {
-    let evidence = deferring(grant());
+    let evidence = holding(grant());
     for (now, expected) in [(599, false), (600, false), (601, true)] {
         let was_missing = evidence.was_missing(at(now), Duration::from_secs(1), Some(NOW));
         assert_eq!(was_missing, expected, "{now}");
@@ -621,8 +621,8 @@ fn evidence_counts_as_missing_while_a_confirmation_takes_over_half_of_the_span()
 #[test]
 fn cancelled_call_takes_out_only_its_own_reply() {
     let mut evidence = Evidence::new();
-    evidence.defer(NOW, batch(1, 1), repeated_release());
-    evidence.defer(NOW, batch(2, 1), yes(grant()));
+    evidence.hold(NOW, batch(1, 1), repeated_release());
+    evidence.hold(NOW, batch(2, 1), yes(grant()));
 
     assert!(evidence.remove(RequestId(2)).is_none());
     assert_eq!(evidence.remove(RequestId(1)).unwrap().generation(), 2);
@@ -631,9 +631,9 @@ fn cancelled_call_takes_out_only_its_own_reply() {
 }
 
 #[test]
-fn connection_is_needed_while_one_of_its_replies_is_deferred() {
-    let mut evidence = deferring(grant());
-    evidence.defer(NOW, batch(3, 1), yes(grant()));
+fn connection_is_needed_while_one_of_its_replies_is_held() {
+    let mut evidence = holding(grant());
+    evidence.hold(NOW, batch(3, 1), yes(grant()));
 
     for generation in 1..=3 {
         assert_eq!(evidence.has_reply_from(generation), generation >= 2);
@@ -642,7 +642,7 @@ fn connection_is_needed_while_one_of_its_replies_is_deferred() {
 
 #[test]
 fn replies_and_confirmations_of_a_former_primary_do_not_affect_the_next() {
-    let evidence = &mut deferring(grant());
+    let evidence = &mut holding(grant());
     evidence.on_confirmation(NOW, &partial(99), BATCH, confirmed_by("a:1"));
     evidence.take_counted(NOW, &partial(99));
 
@@ -651,7 +651,7 @@ fn replies_and_confirmations_of_a_former_primary_do_not_affect_the_next() {
     assert_eq!(evidence.next_review(), None);
     assert!(!was_missing(evidence, 100));
 
-    evidence.defer(at(500), BATCH, yes(grant()));
+    evidence.hold(at(500), BATCH, yes(grant()));
     assert_eq!(
         awaited(evidence, 529, &complete(99), ConfirmationScope::All),
         None
@@ -724,7 +724,7 @@ fn late_renewal_waits_for_evidence_for_its_ttl() {
         (renewal, 30_500, false),
         (grant(), 2_000, false),
     ] {
-        let mut evidence = deferring(request);
+        let mut evidence = holding(request);
         evidence.on_confirmation(NOW, &partial(50), BATCH, confirmed_by("a:1"));
         assert!(!counts(&mut evidence, &partial(50)));
 

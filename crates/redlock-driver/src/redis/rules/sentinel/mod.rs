@@ -1,8 +1,8 @@
 //! Applies the last view of the sentinels to the replies and connections of one node.
 
 mod coverage;
-mod deferred_reply;
 mod evidence;
+mod held_reply;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use std::time::Duration;
 use redlock_core::Instant;
 
 use self::coverage::WaitPermission;
-use self::deferred_reply::DeferredReply;
 pub(super) use self::evidence::ConfirmationScope;
-use self::evidence::{DeferredReview, Evidence};
+use self::evidence::{Evidence, HeldReview};
+use self::held_reply::HeldReply;
 use super::connections::set::ConnectionSet;
 use super::outbox::{Outbox, Output};
 use super::pipeline::{
@@ -23,7 +23,7 @@ use super::requests::repeated_releases::PendingReleases;
 use super::requests::waiting::WaitingRequests;
 use crate::redis::sentinel::rules::KnownReplicas;
 use crate::redis::sentinel::rules::replicas::Candidates;
-use crate::redis::sentinel::{FailoverState, Verdict, View, ViewChange};
+use crate::redis::sentinel::{FailoverState, SentinelVerdict, View, ViewChange};
 use crate::request::{NodeState, RequestId};
 
 /// What the machine of a node with sentinels knows beyond that of another server.
@@ -54,7 +54,7 @@ impl<S> SentinelState<S> {
         self.failover.on_view(now, view)
     }
 
-    pub(super) const fn verdict(&self) -> &Verdict {
+    pub(super) const fn verdict(&self) -> &SentinelVerdict {
         &self.failover.view().verdict
     }
 
@@ -85,25 +85,21 @@ impl<S> SentinelState<S> {
     }
 }
 
-/// Deferred replies.
+/// Held replies.
 impl<S> SentinelState<S> {
     /// Returns whether a reply that was just read has to wait for evidence.
     #[inline]
-    pub(super) fn must_defer(&self, now: Instant, batch: BatchId, ended: &EndedTry<S>) -> bool {
+    pub(super) fn must_hold(&self, now: Instant, batch: BatchId, ended: &EndedTry<S>) -> bool {
         self.evidence
-            .must_defer(now, self.failover.view(), batch, ended)
+            .must_hold(now, self.failover.view(), batch, ended)
     }
 
-    pub(super) fn defer(&mut self, now: Instant, batch: BatchId, ended: EndedTry<S>) {
-        self.evidence.defer(now, batch, ended);
+    pub(super) fn hold(&mut self, now: Instant, batch: BatchId, ended: EndedTry<S>) {
+        self.evidence.hold(now, batch, ended);
     }
 
     /// Takes out the replies that have their evidence, and asks for a timeout for the others.
-    pub(super) fn take_counted(
-        &mut self,
-        now: Instant,
-        out: &mut Outbox<S>,
-    ) -> Vec<DeferredReply<S>> {
+    pub(super) fn take_counted(&mut self, now: Instant, out: &mut Outbox<S>) -> Vec<HeldReply<S>> {
         let counted = self.evidence.take_counted(now, self.failover.view());
         if let Some(review_at) = self.next_review() {
             out.wake_at(review_at);
@@ -116,7 +112,7 @@ impl<S> SentinelState<S> {
         &mut self,
         now: Instant,
         connections: &ConnectionSet<S>,
-    ) -> Option<DeferredReview<S>> {
+    ) -> Option<HeldReview<S>> {
         let current = connections.current().map(Pipeline::generation);
         self.evidence.review(now, self.failover.view(), current)
     }
@@ -127,9 +123,9 @@ impl<S> SentinelState<S> {
 
     /// Drops the reply to a request that its caller does not wait for any more. Returns its sink.
     pub(super) fn cancel(&mut self, id: RequestId, releases: &mut PendingReleases<S>) -> Option<S> {
-        let deferred = self.evidence.remove(id)?;
-        let read_at = deferred.read_at();
-        let ended = deferred.into_ended_try();
+        let held = self.evidence.remove(id)?;
+        let read_at = held.read_at();
+        let ended = held.into_ended_try();
 
         // If it is that of a release, a failover may still undo the release.
         releases.remember(read_at, &ended);
@@ -137,17 +133,17 @@ impl<S> SentinelState<S> {
     }
 
     /// Takes out all replies, because the node leaves its primary. None of them counts.
-    pub(super) fn take_all(&mut self) -> VecDeque<DeferredReply<S>> {
+    pub(super) fn take_all(&mut self) -> VecDeque<HeldReply<S>> {
         self.evidence.take_all()
     }
 
-    /// Returns the requests whose replies are deferred.
+    /// Returns the requests whose replies are held.
     #[inline]
-    pub(super) fn deferred(&self) -> impl ExactSizeIterator<Item = &Entry<S>> {
+    pub(super) fn held(&self) -> impl ExactSizeIterator<Item = &Entry<S>> {
         self.evidence.entries()
     }
 
-    pub(super) fn has_deferred(&self) -> bool {
+    pub(super) fn has_held(&self) -> bool {
         !self.evidence.is_empty()
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use redlock_core::{CauseKind, Instant};
 
-use super::{Primary, Verdict, View};
+use super::{Primary, SentinelVerdict, View};
 use crate::request::NodeState;
 
 /// What one node knows of the failovers of its primary.
@@ -32,7 +32,7 @@ pub(crate) enum ViewChange {
     /// The verdict is the same.
     None,
     /// The verdict is new, and open connections may stay in use.
-    Verdict,
+    SentinelVerdict,
     /// A failover has begun, or has happened between the views. No open connection may be used.
     Failover {
         /// The verdict names another primary.
@@ -68,7 +68,7 @@ impl FailoverState {
         let is_new_verdict = view.verdict != self.view.verdict;
         let is_new_term = self.has_term && view.term != self.view.term;
         let has_moved = match (&self.primary, &view.verdict) {
-            (Some(old), Verdict::Primary(new)) => old != new,
+            (Some(old), SentinelVerdict::Primary(new)) => old != new,
             _ => false,
         };
 
@@ -78,11 +78,11 @@ impl FailoverState {
         }
         self.store(now, view);
 
-        let has_begun = is_new_verdict && view.verdict == Verdict::Failover;
+        let has_begun = is_new_verdict && view.verdict == SentinelVerdict::Failover;
         if has_begun || has_moved || is_new_term {
             ViewChange::Failover { has_moved }
         } else if is_new_verdict {
-            ViewChange::Verdict
+            ViewChange::SentinelVerdict
         } else {
             ViewChange::None
         }
@@ -92,10 +92,10 @@ impl FailoverState {
         self.view = view.clone();
         self.viewed_at = now;
 
-        if view.verdict != Verdict::Undecided {
+        if view.verdict != SentinelVerdict::Undecided {
             self.has_term = true;
         }
-        if let Verdict::Primary(primary) = &view.verdict {
+        if let SentinelVerdict::Primary(primary) = &view.verdict {
             self.primary = Some(primary.clone());
         }
     }
@@ -123,7 +123,7 @@ impl FailoverState {
 
 /// Returns whether a failover is under way, or the replicas do not follow the new primary yet.
 fn is_unfinished(view: &View) -> bool {
-    view.verdict == Verdict::Failover || view.is_reconfiguring
+    view.verdict == SentinelVerdict::Failover || view.is_reconfiguring
 }
 
 /// Returns whether the primary has just failed while a sentinel cannot be asked.
@@ -161,12 +161,12 @@ mod tests {
         Instant::from_epoch(Duration::from_secs(seconds))
     }
 
-    fn primary(port: u16) -> Verdict {
+    fn primary(port: u16) -> SentinelVerdict {
         let host = "a".into();
-        Verdict::Primary(Primary { host, port })
+        SentinelVerdict::Primary(Primary { host, port })
     }
 
-    fn view(verdict: Verdict, term: u64) -> View {
+    fn view(verdict: SentinelVerdict, term: u64) -> View {
         View {
             verdict,
             term,
@@ -180,15 +180,15 @@ mod tests {
         let mut state = FailoverState::new();
 
         for (verdict, term, expected) in [
-            (Verdict::Undecided, 3, ViewChange::None),
-            (primary(1), 5, ViewChange::Verdict),
+            (SentinelVerdict::Undecided, 3, ViewChange::None),
+            (primary(1), 5, ViewChange::SentinelVerdict),
             (primary(1), 5, ViewChange::None),
             (primary(1), 6, failover(false)),
-            (Verdict::NoSentinel, 6, ViewChange::Verdict),
+            (SentinelVerdict::NoSentinel, 6, ViewChange::SentinelVerdict),
             (primary(2), 6, failover(true)),
-            (Verdict::Failover, 6, failover(false)),
-            (Verdict::Failover, 6, ViewChange::None),
-            (primary(2), 6, ViewChange::Verdict),
+            (SentinelVerdict::Failover, 6, failover(false)),
+            (SentinelVerdict::Failover, 6, ViewChange::None),
+            (primary(2), 6, ViewChange::SentinelVerdict),
         ] {
             let view = view(verdict, term);
             assert_eq!(state.on_view(at(0), &view), expected, "{view:?}");
@@ -199,7 +199,7 @@ mod tests {
     fn failover_counts_until_a_span_after_its_end() {
         let span = Duration::from_secs(2);
         let mut state = FailoverState::new();
-        state.on_view(at(0), &view(Verdict::Failover, 1));
+        state.on_view(at(0), &view(SentinelVerdict::Failover, 1));
         assert!(state.had_failover(at(9), span, &NodeState::Connected));
 
         state.on_view(at(10), &view(primary(1), 1));
@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn node_that_forgets_its_views_compares_only_the_primary() {
         let moved = ViewChange::Failover { has_moved: true };
-        for (port, expected) in [(1, ViewChange::Verdict), (2, moved)] {
+        for (port, expected) in [(1, ViewChange::SentinelVerdict), (2, moved)] {
             let mut state = FailoverState::new();
             state.on_view(at(0), &view(primary(1), 5));
             assert_eq!(state.view().term, 5);

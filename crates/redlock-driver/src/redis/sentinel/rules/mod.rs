@@ -122,7 +122,7 @@ pub(super) struct Peer {
 pub(crate) struct View {
     /// The name of the primary in the configuration of the sentinels.
     pub(crate) service: Arc<str>,
-    pub(crate) verdict: Verdict,
+    pub(crate) verdict: SentinelVerdict,
     /// Grows with each failover, so that a node also notices one that lies between two of its
     /// views.
     pub(crate) term: u64,
@@ -158,7 +158,7 @@ pub(crate) enum KnownReplicas {
 
 /// What a node has to do.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum SentinelVerdict {
     /// Wait for the first reports.
     #[default]
     Undecided,

@@ -18,8 +18,8 @@ use super::replicas::ReplicaRule;
 use super::roster::{Roster, Sentinel};
 use super::schedule::{AT_ONCE, REPLY_MARGIN};
 use super::{
-    FailoverStage, KnownReplicas, Primary, SentinelQuery, SentinelReply, SentinelReport, Verdict,
-    View, reset_advice,
+    FailoverStage, KnownReplicas, Primary, SentinelQuery, SentinelReply, SentinelReport,
+    SentinelVerdict, View, reset_advice,
 };
 
 /// Combines the reports of the sentinels of one primary.
@@ -35,7 +35,7 @@ use super::{
 /// - If the epoch of a sentinel goes down, or it forgets the primary, an operator has set it up
 ///   again. The reports of sentinels that fail are dropped then, because their epochs cannot be
 ///   compared with the new ones.
-/// - While a sentinel reports that it replaces the primary, the verdict is [`Verdict::Failover`].
+/// - While a sentinel reports that it replaces the primary, the verdict is [`SentinelVerdict::Failover`].
 ///   If that sentinel fails, the others have [`AGREEMENT_TIMEOUT`] to name the new primary.
 /// - If the primary cannot be reached and half of the sentinels that reply name another, that
 ///   counts as a failover too. After [`AGREEMENT_TIMEOUT`] the primary of the majority is used.
@@ -57,7 +57,7 @@ pub(crate) struct SentinelMachine {
     in_use: Option<Configuration>,
     /// The time of the latest reply of the primary that reports must cover.
     expected_at: Option<Instant>,
-    /// The last verdict was [`Verdict::Failover`].
+    /// The last verdict was [`SentinelVerdict::Failover`].
     is_failover: bool,
     term: u64,
 }
@@ -259,14 +259,14 @@ impl SentinelMachine {
     }
 
     /// Stores a verdict. A new term begins with a failover, and with each change of the primary.
-    fn adopt(&mut self, verdict: &Verdict) {
-        let is_failover = *verdict == Verdict::Failover;
+    fn adopt(&mut self, verdict: &SentinelVerdict) {
+        let is_failover = *verdict == SentinelVerdict::Failover;
         if is_failover && !self.is_failover {
             self.term += 1;
         }
         self.is_failover = is_failover;
 
-        let Verdict::Primary(primary) = verdict else {
+        let SentinelVerdict::Primary(primary) = verdict else {
             return;
         };
         let epoch = self.highest_epoch(primary);
@@ -431,12 +431,12 @@ impl SentinelMachine {
 /// Which server is the primary.
 impl SentinelMachine {
     /// Returns the verdict that follows from the reports, by the rules of [`SentinelMachine`].
-    fn decide(&self, now: Instant) -> Verdict {
+    fn decide(&self, now: Instant) -> SentinelVerdict {
         if self.awaits_first_reports(now) {
-            return Verdict::Undecided;
+            return SentinelVerdict::Undecided;
         }
         let Some((latest, mut primary)) = self.latest() else {
-            return Verdict::NoSentinel;
+            return SentinelVerdict::NoSentinel;
         };
 
         // If the primary cannot be reached and other sentinels name another, they first get time to
@@ -444,7 +444,7 @@ impl SentinelMachine {
         let unusable_since = latest.unusable_since();
         let is_newly_unusable = unusable_since.is_some_and(|since| is_recent(now, since));
         if is_newly_unusable && self.is_disputed(primary) {
-            return Verdict::Failover;
+            return SentinelVerdict::Failover;
         }
         if unusable_since.is_some()
             && let Some(other) = self.majority_against(primary)
@@ -453,20 +453,20 @@ impl SentinelMachine {
         }
 
         if self.is_being_replaced(now, primary) {
-            return Verdict::Failover;
+            return SentinelVerdict::Failover;
         }
 
         // A sentinel that is pending may yet name a primary that can be used.
         let has_replying = self.roster.has_replying();
         let needs_more_reports = !has_replying || is_newly_unusable;
         if needs_more_reports && self.roster.has_pending() {
-            return Verdict::Undecided;
+            return SentinelVerdict::Undecided;
         }
 
         if has_replying {
-            Verdict::Primary(primary.clone())
+            SentinelVerdict::Primary(primary.clone())
         } else {
-            Verdict::NoSentinel
+            SentinelVerdict::NoSentinel
         }
     }
 

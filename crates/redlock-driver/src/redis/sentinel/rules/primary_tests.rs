@@ -18,8 +18,8 @@ fn primary(port: u16) -> Primary {
     }
 }
 
-fn uses(port: u16) -> Verdict {
-    Verdict::Primary(primary(port))
+fn uses(port: u16) -> SentinelVerdict {
+    SentinelVerdict::Primary(primary(port))
 }
 
 fn report((epoch, port, stage): (u64, u16, FailoverStage)) -> SentinelReport {
@@ -56,7 +56,7 @@ fn tell(
     now: u64,
     key: usize,
     said: (u64, u16, FailoverStage),
-) -> Verdict {
+) -> SentinelVerdict {
     machine.on_report(at(now), key, at(now), without_listing(report(said)));
     decide(machine, now)
 }
@@ -85,7 +85,7 @@ fn followed(machine: &SentinelMachine) -> Vec<&str> {
     machine.roster.iter().map(|it| &**it.name()).collect()
 }
 
-fn decide(machine: &mut SentinelMachine, now: u64) -> Verdict {
+fn decide(machine: &mut SentinelMachine, now: u64) -> SentinelVerdict {
     machine.update_view(at(now)).verdict
 }
 
@@ -97,7 +97,7 @@ fn with_url(names: &[&str]) -> SentinelMachine {
 fn agreed() -> SentinelMachine {
     let mut machine = with_url(&["a:1", "b:1", "c:1"]);
     let verdicts = [0, 1, 2].map(|key| tell(&mut machine, 0, key, (5, OLD, FailoverStage::None)));
-    assert_eq!(verdicts, [Verdict::Undecided, uses(OLD), uses(OLD)]);
+    assert_eq!(verdicts, [SentinelVerdict::Undecided, uses(OLD), uses(OLD)]);
     machine
 }
 
@@ -135,7 +135,7 @@ fn first_verdict_does_not_wait_long_for_a_silent_sentinel_but_replies_do() {
     let mut machine = with_url(&["a:1", "b:1"]);
     assert_eq!(
         tell(&mut machine, 10, 1, (0, OLD, FailoverStage::None)),
-        Verdict::Undecided
+        SentinelVerdict::Undecided
     );
     assert_eq!(machine.next_timeout(at(10)), Some(at(110)));
     let view = machine.update_view(at(110));
@@ -153,7 +153,7 @@ fn requests_wait_for_distant_sentinels_if_the_first_one_or_its_primary_fails() {
         } else {
             machine.on_dialled(at(110), &primary(OLD), false);
         }
-        assert_eq!(decide(&mut machine, 110), Verdict::Undecided);
+        assert_eq!(decide(&mut machine, 110), SentinelVerdict::Undecided);
         assert_eq!(
             tell(&mut machine, 150, 1, (6, NEW, FailoverStage::None)),
             uses(NEW)
@@ -166,15 +166,15 @@ fn failover_lasts_until_the_promotion() {
     let mut machine = agreed();
     assert_eq!(
         tell(&mut machine, 103, 2, (5, OLD, FailoverStage::Started)),
-        Verdict::Failover
+        SentinelVerdict::Failover
     );
     assert_eq!(
         tell(&mut machine, 104, 0, (5, OLD, FailoverStage::None)),
-        Verdict::Failover
+        SentinelVerdict::Failover
     );
     assert_eq!(
         tell(&mut machine, 60_000, 2, (5, OLD, FailoverStage::Started)),
-        Verdict::Failover
+        SentinelVerdict::Failover
     );
     assert_eq!(
         tell(&mut machine, 61_000, 2, (6, NEW, FailoverStage::Promoted)),
@@ -193,7 +193,7 @@ fn failover_ends_if_it_is_aborted_or_its_leader_fails() {
     let mut machine = agreed();
     assert_eq!(
         tell(&mut machine, 100, 0, (5, OLD, FailoverStage::Started)),
-        Verdict::Failover
+        SentinelVerdict::Failover
     );
     assert_eq!(
         tell(&mut machine, 200, 0, (5, OLD, FailoverStage::None)),
@@ -202,10 +202,10 @@ fn failover_ends_if_it_is_aborted_or_its_leader_fails() {
 
     assert_eq!(
         tell(&mut machine, 1_000, 0, (5, OLD, FailoverStage::Started)),
-        Verdict::Failover
+        SentinelVerdict::Failover
     );
     fail(&mut machine, 0);
-    assert_eq!(decide(&mut machine, 5_999), Verdict::Failover);
+    assert_eq!(decide(&mut machine, 5_999), SentinelVerdict::Failover);
     assert_eq!(machine.next_timeout(at(5_999)), Some(at(6_000)));
     assert_eq!(decide(&mut machine, 6_000), uses(OLD));
 }
@@ -451,7 +451,7 @@ fn outdated_sentinel_does_not_lead_back() {
         uses(NEW)
     );
     fail(&mut machine, 0);
-    assert_eq!(decide(&mut machine, 60_000), Verdict::NoSentinel);
+    assert_eq!(decide(&mut machine, 60_000), SentinelVerdict::NoSentinel);
 }
 
 #[test]
@@ -481,7 +481,7 @@ fn majority_wins_against_a_later_primary_that_cannot_be_used() {
         uses(NEW)
     );
     machine.on_dialled(at(10), &primary(NEW), false);
-    assert_eq!(decide(&mut machine, 5_009), Verdict::Failover);
+    assert_eq!(decide(&mut machine, 5_009), SentinelVerdict::Failover);
     assert_eq!(decide(&mut machine, 5_010), uses(OLD));
     assert!(
         !machine.update_view(at(5_010)).is_complete,
@@ -577,8 +577,8 @@ fn failover_and_back_between_two_reports_begins_one_term() {
 #[test]
 fn failover_counts_unless_it_replaces_a_former_primary() {
     for (epoch, port, expected) in [
-        (4, OLD, Verdict::Failover),
-        (5, NEW, Verdict::Failover),
+        (4, OLD, SentinelVerdict::Failover),
+        (5, NEW, SentinelVerdict::Failover),
         (4, NEW, uses(OLD)),
     ] {
         let mut machine = agreed();
@@ -595,7 +595,7 @@ fn unreachable_primary_counts_as_a_failover_if_half_name_another() {
     assert_eq!(verdict, uses(OLD));
 
     fail(&mut machine, 1);
-    assert_eq!(decide(&mut machine, 10), Verdict::Failover);
+    assert_eq!(decide(&mut machine, 10), SentinelVerdict::Failover);
 }
 
 #[test]
@@ -653,7 +653,7 @@ fn first_verdict_waits_for_a_quorum_of_at_least_two_while_a_sentinel_is_pending(
         for key in 0..needed {
             assert_eq!(
                 decide(&mut machine, 0),
-                Verdict::Undecided,
+                SentinelVerdict::Undecided,
                 "{quorum}, {key}"
             );
 
@@ -736,7 +736,7 @@ fn outage_of_the_primary_and_all_sentinels_is_no_failover() {
     for key in 0..3 {
         fail(&mut machine, key);
     }
-    assert_eq!(decide(&mut machine, 10), Verdict::NoSentinel);
+    assert_eq!(decide(&mut machine, 10), SentinelVerdict::NoSentinel);
 }
 
 #[test]

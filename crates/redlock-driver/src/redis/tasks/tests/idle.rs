@@ -269,7 +269,7 @@ async fn try_acquire_goes_on_with_a_new_connection_and_a_new_token() {
         let first = try_acquire("first");
         settle().await;
         server.reply(0, 0, Ok(Value::Nil));
-        // A held lease would keep the connection in use with its probes.
+        // A held lease would keep the connection in use with its key checks.
         assert!(first.await.unwrap().is_err());
         after(1_500).await;
         let lease = try_acquire("second");

@@ -166,7 +166,7 @@ async fn silent_node_gets_few_releases_of_leases_that_others_have_granted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn renewal_to_a_late_server_waits_for_no_probe() {
+async fn renewal_to_a_late_server_waits_for_no_ping() {
     let (server, node) = rig([]);
     prove(&server, &node, 0).await;
     server.test_idle();

@@ -33,7 +33,7 @@ impl ClaimScripts for SameScript {
         (ClaimCall::new(&SCRIPT, &["k"], &[], self.urgent), ())
     }
 
-    fn probe(&self) -> ClaimCall {
+    fn key_check(&self) -> ClaimCall {
         self.prolong().0
     }
 

@@ -51,8 +51,7 @@ const WAITS: Option<(CauseKind, Problem)> = Some((CauseKind::Quarantined, Proble
 /// Lets a call wait as its caller would. Returns for how many milliseconds.
 fn wait(node: &mut Node) -> u64 {
     let begun = node.millis;
-    let call = node.send(Request::guard_end("k".into(), node.now()));
-    while node.result(call).is_none() {
+    while refusal(node) == WAITS {
         assert!(node.millis < begun + 10_000, "the wait does not end");
         node.pass(10);
     }

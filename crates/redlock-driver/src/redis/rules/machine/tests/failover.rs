@@ -38,25 +38,23 @@ fn requested_extension() -> Request {
 }
 
 #[track_caller]
-fn assert_begins_again(result: Result<Reply, Fault>) {
+fn assert_is_paused(result: Result<Reply, Fault>) {
     assert_matches!(result, Err(fault) if fault.cause().problem() == Problem::LostReplica);
 }
 
 #[test]
 fn acquires_wait_for_two_seconds_while_renewals_and_releases_go_on() {
     let mut node = without_replica();
-    assert_begins_again(node.call(set(2, 0)));
-    let guard_end = node.send(Request::guard_end("lock".into(), node.now()));
+    assert_is_paused(node.call(set(2, 0)));
     let extension = node.send(requested_extension());
 
     node.pass(1_990);
-    assert_begins_again(node.call(set(3, 0)));
+    assert_is_paused(node.call(set(3, 0)));
     assert_eq!(node.call(extend(4, 0)), Ok(Reply::Int(1)));
     assert_eq!(node.call(delete(2, 0)), Ok(Reply::Int(1)));
-    assert_eq!([guard_end, extension].map(|it| node.result(it)), [None; 2]);
+    assert_eq!(node.result(extension), None);
 
     node.pass(10);
-    assert_eq!(node.result(guard_end), Some(&Ok(Reply::Ok)));
     assert_eq!(node.result(extension), Some(&Ok(Reply::Int(1))));
     assert_eq!(node.call(set(5, 0)), Ok(Reply::Ok));
     assert_eq!(node.machine.connections().last_generation(), 1);
@@ -66,7 +64,7 @@ fn acquires_wait_for_two_seconds_while_renewals_and_releases_go_on() {
 fn pause_ends_although_no_dial_succeeds() {
     let mut node = without_replica();
     node.server.refuses_dials = true;
-    assert_begins_again(node.call(set(2, 0)));
+    assert_is_paused(node.call(set(2, 0)));
 
     node.pass(2_000);
     assert_eq!(node.call(set(3, 0)), Ok(Reply::Ok));
@@ -75,7 +73,7 @@ fn pause_ends_although_no_dial_succeeds() {
 #[test]
 fn pause_ends_when_the_replica_is_back() {
     let mut node = without_replica();
-    assert_begins_again(node.call(set(2, 0)));
+    assert_is_paused(node.call(set(2, 0)));
 
     node.server
         .set("slave0:ip=a,port=1,state=wait_bgsave,offset=0,lag=0");
@@ -98,7 +96,7 @@ fn grant_that_has_waited_for_a_silent_replica_counts_unless_there_is_a_new_prima
 
         let result = node.result(grant).cloned().unwrap();
         match has_new_primary {
-            true => assert_begins_again(result),
+            true => assert_is_paused(result),
             false => assert_eq!(result, Ok(Reply::Ok)),
         }
     }
@@ -114,7 +112,7 @@ fn replica_that_has_come_and_gone_while_the_node_was_idle_counts_as_lost() {
         node.pass(10_000);
         let result = node.call(set(2, 10_000));
         match is_lost {
-            true => assert_begins_again(result),
+            true => assert_is_paused(result),
             false => assert_eq!(result, Ok(Reply::Ok)),
         }
     }
@@ -147,7 +145,7 @@ fn new_primary_gets_the_last_release_and_not_the_extension_that_has_waited() {
 
     node.other = Some(Node::new(PROMOTED).server);
     node.pass(1_000);
-    assert_begins_again(node.result(extension).cloned().unwrap());
+    assert_is_paused(node.result(extension).cloned().unwrap());
     let missing = OffReason::ReplicasMissing(vec!["a:1".into()]);
     let ended = ProtectionEvent::Ended(Hazard::Failover, missing);
     assert_eq!(

@@ -23,7 +23,7 @@ fn told(node: &Node, watches: &[usize]) -> Vec<usize> {
 }
 
 #[test]
-fn all_leases_are_told_of_a_flush_at_the_next_probe() {
+fn all_leases_are_told_of_a_flush_at_the_next_key_check() {
     let (mut node, watches) = holder("", 2_000);
     node.server.missing = (0..2_000).map(|key| key.to_string()).collect();
 
@@ -92,7 +92,7 @@ fn key_that_is_missing_after_a_long_load_shows_a_restart() {
 }
 
 #[test]
-fn busy_connection_gets_probes_too() {
+fn busy_connection_gets_key_checks_too() {
     let (mut node, watches) = holder("", 1);
     node.server.missing.insert("0".to_owned());
 
@@ -126,7 +126,7 @@ fn new_leases_do_not_keep_an_old_one_from_its_turn() {
 }
 
 #[test]
-fn one_of_a_few_leases_is_told_of_its_eviction_at_the_next_probe() {
+fn one_of_a_few_leases_is_told_of_its_eviction_at_the_next_key_check() {
     let (mut node, watches) = holder(CACHE, 30);
     node.server.missing.insert("20".to_owned());
     node.server.set("evicted_keys:1");
@@ -146,7 +146,7 @@ fn one_of_many_leases_is_told_of_its_eviction_before_another_client_gets_a_grant
 }
 
 #[test]
-fn probes_on_a_cache_that_keeps_evicting_are_fewer_than_the_renewals_of_1000_leases() {
+fn key_checks_on_a_cache_that_keeps_evicting_are_fewer_than_the_renewals_of_1000_leases() {
     for pause in [100, 1_000] {
         let (mut node, watches) = holder(CACHE, 1_000);
         node.server.commands.clear();

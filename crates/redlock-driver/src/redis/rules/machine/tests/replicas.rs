@@ -50,15 +50,15 @@ fn write_is_sent_once_and_waits_until_its_replica_is_ruled_out() {
     let mut node = with_late_replica();
     let write = node.send(set(1, 0));
 
-    let deferrals = node.machine.take_deferrals();
-    assert_eq!(Vec::from_iter(deferrals.iter().map(|it| it.sink)), [write]);
-    let cause = &deferrals[0].cause;
+    let ack_waits = node.machine.take_ack_waits();
+    assert_eq!(Vec::from_iter(ack_waits.iter().map(|it| it.sink)), [write]);
+    let cause = &ack_waits[0].cause;
     assert_eq!(cause.problem(), Problem::LateReplica);
     assert!(cause.to_string().contains("replica a:1"), "{cause}");
 
     node.pass(6_990);
     assert_eq!(node.result(write), None);
-    assert!(node.machine.take_deferrals().is_empty());
+    assert!(node.machine.take_ack_waits().is_empty());
 
     node.pass(10);
     assert_eq!(node.result(write), Some(&Ok(Reply::Ok)));

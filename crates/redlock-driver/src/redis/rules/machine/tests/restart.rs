@@ -33,13 +33,11 @@ fn young_server_gets_acquires_after_two_seconds_and_other_requests_at_once() {
     assert_eq!(node.call(extend(2, 0)), Ok(Reply::Int(1)));
     assert_eq!(node.call(delete(2, 0)), Ok(Reply::Int(1)));
 
-    let call = node.send(Request::guard_end("k".into(), node.now()));
     node.pass(1_990);
-    assert_eq!(node.result(call), None);
+    node.call(set(1, 0)).unwrap_err();
     assert_eq!(node.server.take_count("SET"), 0);
 
     node.pass(10);
-    assert_eq!(node.result(call), Some(&Ok(Reply::Ok)));
     assert_eq!(node.call(set(1, 0)), Ok(Reply::Ok));
 }
 
@@ -54,7 +52,7 @@ fn later_client_finds_the_mark_and_does_not_wait() {
 }
 
 #[test]
-fn only_a_node_with_a_held_lease_sends_probes() {
+fn only_a_node_with_a_held_lease_sends_key_checks() {
     let mut idle = Node::new("");
     idle.call(set(1, 0)).unwrap();
     idle.server.commands.clear();

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use redlock_core::Instant;
 
-use crate::redis::codec::{ListSource, OnlineReplica, Replication};
+use crate::redis::codec::{ListSource, MISSED_ACK, OnlineReplica, Replication};
 
 /// What a connection knows of the replicas of its server, and passes on to the next connection. It
 /// counts only if that has the same server.
@@ -44,6 +44,7 @@ struct Replica {
     /// The primary has heard from it at this time or later.
     heard_at: Instant,
     silence: Duration,
+    has_missed_ack: bool,
     link: Link,
     /// It has all that the primary had written by the list before the last.
     has_caught_up: bool,
@@ -204,6 +205,7 @@ impl ReplicaHistory {
             replica.heard_at = replica.heard_at.max(self.listed_at);
         }
         replica.silence = listed.silence.unwrap_or_default();
+        replica.has_missed_ack = listed.is_silent();
         if let Some(silence) = listed.silence {
             // The server counts whole seconds.
             let heard_at = at.saturating_sub(silence.saturating_add(Duration::from_secs(1)));
@@ -239,6 +241,7 @@ impl ReplicaHistory {
         for replica in &mut self.replicas {
             replica.progress = Progress::Unknown;
             replica.silence = Duration::ZERO;
+            replica.has_missed_ack = false;
         }
     }
 
@@ -286,9 +289,9 @@ impl ReplicaHistory {
         let mut query = None;
         for (index, verdict) in verdicts {
             match verdict {
-                Verdict::Wait => {}
-                Verdict::Ask(needed) => query = query.max(Some(needed)),
-                Verdict::RuleOut => self.replicas[index].is_ruled_out = true,
+                ReplicaVerdict::Wait => {}
+                ReplicaVerdict::Ask(needed) => query = query.max(Some(needed)),
+                ReplicaVerdict::RuleOut => self.replicas[index].is_ruled_out = true,
             }
         }
 
@@ -303,7 +306,7 @@ impl ReplicaHistory {
         replica: &Replica,
         has_prompt_replica: bool,
         supervisor: Supervisor<'_>,
-    ) -> Verdict {
+    ) -> ReplicaVerdict {
         let since = self.waiting_since.unwrap_or(now);
         let answers = replica.heard_at >= since.max(now.saturating_sub(MISSED_ACK));
 
@@ -333,8 +336,8 @@ impl ReplicaHistory {
             Supervisor::Cluster(contact) if replica.link == Link::Closed => {
                 self.judge_in_cluster(now, replica, ContactQuery::Primaries, contact)
             }
-            _ if !is_overdue => Verdict::Wait,
-            Supervisor::Sentinels(_) if may_be_cut_off => Verdict::Wait,
+            _ if !is_overdue => ReplicaVerdict::Wait,
+            Supervisor::Sentinels(_) if may_be_cut_off => ReplicaVerdict::Wait,
             Supervisor::Cluster(contact) if may_be_cut_off => {
                 let query = match replica.progress {
                     Progress::Unknown => ContactQuery::Primaries,
@@ -342,7 +345,7 @@ impl ReplicaHistory {
                 };
                 self.judge_in_cluster(now, replica, query, contact)
             }
-            _ => Verdict::RuleOut,
+            _ => ReplicaVerdict::RuleOut,
         }
     }
 
@@ -353,14 +356,14 @@ impl ReplicaHistory {
         replica: &Replica,
         query: ContactQuery,
         contact: Option<ClusterContact>,
-    ) -> Verdict {
+    ) -> ReplicaVerdict {
         let Some(since) = self.waiting_since else {
-            return Verdict::Wait;
+            return ReplicaVerdict::Wait;
         };
 
         // A primary that is cut off executes no write after its `cluster-node-timeout`.
         if self.written_at.saturating_since(since) >= MAX_NODE_TIMEOUT {
-            return Verdict::RuleOut;
+            return ReplicaVerdict::RuleOut;
         }
 
         let recent_from = since.max(now.saturating_sub(MAX_CONTACT_AGE));
@@ -376,9 +379,9 @@ impl ReplicaHistory {
         };
 
         if is_down {
-            Verdict::RuleOut
+            ReplicaVerdict::RuleOut
         } else {
-            Verdict::Ask(query)
+            ReplicaVerdict::Ask(query)
         }
     }
 
@@ -473,7 +476,7 @@ struct Rank {
     priority: u32,
 }
 
-enum Verdict {
+enum ReplicaVerdict {
     Wait,
     Ask(ContactQuery),
     RuleOut,
@@ -486,6 +489,7 @@ impl Replica {
             progress: Progress::Unknown,
             heard_at: Instant::EPOCH,
             silence: Duration::ZERO,
+            has_missed_ack: false,
             link: Link::Online,
             has_caught_up: false,
             is_ruled_out: false,
@@ -507,7 +511,7 @@ impl Replica {
             return;
         }
 
-        self.link = if self.silence >= MISSED_ACK {
+        self.link = if self.has_missed_ack {
             Link::TimedOut
         } else {
             Link::Closed
@@ -536,7 +540,7 @@ impl Replica {
     }
 
     fn is_silent(&self) -> bool {
-        self.link != Link::Online || self.silence >= MISSED_ACK
+        self.link != Link::Online || self.has_missed_ack
     }
 }
 
@@ -561,9 +565,6 @@ const PATIENCE_BESIDE_PROMPT: Duration = Duration::from_secs(1);
 /// A replica that has just joined is at the offset 0 too. Its primary sends it no write before its
 /// first acknowledgement, which comes within a second.
 const LOADING_PATIENCE: Duration = Duration::from_millis(1_200);
-
-/// A replica that works acknowledges each second.
-const MISSED_ACK: Duration = Duration::from_secs(2);
 
 /// For how long a [`ClusterContact`] counts, from the start of its query.
 const MAX_CONTACT_AGE: Duration = Duration::from_secs(10);

@@ -5,7 +5,7 @@
 //!
 //! | module | who confirms |
 //! | --- | --- |
-//! | [`history`], [`watch`], [`recount`], [`unconfirmed`] | by default, one replica that a failover would promote, and all in a cluster |
+//! | [`history`], [`watch`], [`recount`], [`unacknowledged`] | by default, one replica that a failover would promote, and all in a cluster |
 //! | [`required`] | as many replicas as the setting `replicas` says |
 //! | [`confirmation`] | all that could be promoted, in place of a sentinel that is missing |
 
@@ -13,7 +13,7 @@ pub(super) mod confirmation;
 pub(super) mod history;
 mod recount;
 pub(super) mod required;
-pub(super) mod unconfirmed;
+pub(super) mod unacknowledged;
 pub(crate) mod wait_timeout;
 pub(super) mod watch;
 

@@ -13,7 +13,7 @@ use crate::redis::rules::pipeline::query::{QueryReply, Topics};
 /// The ways to count that one connection has.
 #[derive(Default)]
 pub(super) struct Recount {
-    role: Role,
+    role: RoleCommand,
     /// From when a new connection may count. `None` if it would miss late replicas.
     connection_from: Option<Instant>,
     /// What a new connection has counted.
@@ -21,7 +21,7 @@ pub(super) struct Recount {
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Role {
+enum RoleCommand {
     #[default]
     Needless,
     /// The user may not send `INFO`.
@@ -31,7 +31,7 @@ enum Role {
 
 impl Recount {
     pub(super) fn uses_role(&self) -> bool {
-        self.role == Role::Wanted
+        self.role == RoleCommand::Wanted
     }
 
     /// Returns whether a new connection is to count at this time.
@@ -61,9 +61,9 @@ impl Recount {
         let info_refusal = reply.server.info.refusal();
         let lacks_permission = info_refusal.is_some_and(|it| it.code() == Some("NOPERM"));
         if reply.asked.asks(Topics::COUNT) && list.is_none() {
-            self.role = Role::Refused;
-        } else if lacks_permission && self.role == Role::Needless {
-            self.role = Role::Wanted;
+            self.role = RoleCommand::Refused;
+        } else if lacks_permission && self.role == RoleCommand::Needless {
+            self.role = RoleCommand::Wanted;
         }
 
         if list.is_some_and(|it| it.source == ListSource::Counted) {

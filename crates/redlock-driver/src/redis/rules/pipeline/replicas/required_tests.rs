@@ -81,7 +81,7 @@ fn execute(
 }
 
 /// Returns whether a result says that the write is executed, and may be lost in a failover.
-fn is_unconfirmed(result: &Result<Reply, Fault>) -> bool {
+fn is_unacknowledged(result: &Result<Reply, Fault>) -> bool {
     matches!(result, Err(Fault::Unknown(cause)) if cause.kind() == CauseKind::NotReplicated)
 }
 
@@ -91,7 +91,7 @@ fn write_counts_only_if_enough_replicas_confirm_it() {
         let result = execute(connection(1), entry(1, extend(1, 900)), confirming);
 
         assert_eq!(result == Ok(Reply::Int(1)), counts, "{confirming}");
-        assert_eq!(is_unconfirmed(&result), !counts, "{confirming}");
+        assert_eq!(is_unacknowledged(&result), !counts, "{confirming}");
     }
 }
 
@@ -114,7 +114,7 @@ fn wait_on_the_next_connection_does_not_confirm_a_delayed_release_of_the_last() 
 
         let result = execute(connection(2), failed.retry_elsewhere(), 2);
         assert_eq!(result.is_ok(), counts, "{was_written}, {request:?}");
-        assert_eq!(is_unconfirmed(&result), !counts, "{result:?}");
+        assert_eq!(is_unacknowledged(&result), !counts, "{result:?}");
     }
 }
 
@@ -136,7 +136,7 @@ fn replicas_must_confirm_each_write_but_the_delete_of_a_lease() {
         assert_eq!(has_wait, must_confirm, "{name}");
 
         let result = confirm(&batch[0], Reply::Int(1), Some(&too_few));
-        assert_eq!(is_unconfirmed(&result), must_confirm, "{name}");
+        assert_eq!(is_unacknowledged(&result), must_confirm, "{name}");
     }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! While the candidates are prompt, one `WAIT` behind each batch confirms it. While they are late,
 //! that would hold up releases and reads too. So batches then end with a list, their writes are
-//! deferred, and short `WAIT`s with further lists follow until the candidates have reached their
+//! unacknowledged, and short `WAIT`s with further lists follow until the candidates have reached their
 //! offset. If the primary tells no offsets, only the number in the reply to a `WAIT` confirms.
 
 use std::sync::Arc;
@@ -54,12 +54,12 @@ struct Candidates {
     are_late: bool,
 }
 
-/// What the reply to a query means for the deferred writes of its connection, and for the log.
+/// What the reply to a query means for the unacknowledged writes of its connection, and for the log.
 #[derive(Default)]
 pub(crate) struct Findings {
     /// The offset of the primary and that which its candidates have reached, if the reply has a list.
     pub(super) offsets: Option<(u64, u64)>,
-    /// Set if no deferred write can be confirmed any more.
+    /// Set if no unacknowledged write can be confirmed any more.
     pub(super) failure: Option<Cause>,
     pub(crate) contact_query: Option<ContactQuery>,
     pub(crate) event: Option<ReplicaEvent>,
@@ -118,7 +118,7 @@ impl ReplicaWatch {
 
     /// Returns whether the writes of this batch lack a confirmation that they need.
     #[inline]
-    pub(crate) const fn is_unconfirmed(&self, batch: u64) -> bool {
+    pub(crate) const fn is_unacknowledged(&self, batch: u64) -> bool {
         self.is_confirming() && batch > self.settled_batch
     }
 
@@ -178,9 +178,9 @@ impl ReplicaWatch {
         }
     }
 
-    /// Returns the next query for deferred writes. `has_offset` says whether a list has followed the
+    /// Returns the next query for unacknowledged writes. `has_offset` says whether a list has followed the
     /// oldest of them.
-    pub(crate) fn query_for_deferred(&self, has_offset: bool) -> Option<Query> {
+    pub(crate) fn query_for_unacknowledged(&self, has_offset: bool) -> Option<Query> {
         let State::Confirming(candidates) = &self.state else {
             return None;
         };
@@ -289,12 +289,12 @@ impl ReplicaWatch {
         }
     }
 
-    /// Notes that a write which was sent at this time is deferred.
-    pub(crate) fn on_deferred(&mut self, written_at: Instant) {
+    /// Notes that a write which was sent at this time is unacknowledged.
+    pub(crate) fn on_unacknowledged(&mut self, written_at: Instant) {
         self.history.on_waiting(written_at);
     }
 
-    /// Notes that a deferred write needs nothing more after this time.
+    /// Notes that an unacknowledged write needs nothing more after this time.
     pub(crate) fn on_settled(&mut self, after: Duration) {
         self.history.on_settled();
 
@@ -497,7 +497,7 @@ impl Findings {
         Self::of_failure(Cause::with_detail(CauseKind::NotReplicated, detail))
     }
 
-    /// Returns findings that fail all deferred writes with this cause.
+    /// Returns findings that fail all unacknowledged writes with this cause.
     pub(crate) fn of_failure(cause: Cause) -> Self {
         Self {
             failure: Some(cause),

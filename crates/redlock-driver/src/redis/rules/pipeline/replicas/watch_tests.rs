@@ -91,14 +91,14 @@ impl Connection {
             self.watch
                 .on_reply(at(millis), (self.batch, Duration::ZERO), &reply, supervisor);
         if !self.counts() {
-            self.watch.on_deferred(at(millis));
+            self.watch.on_unacknowledged(at(millis));
         }
         findings
     }
 
     /// Returns whether the last batch counts.
     fn counts(&self) -> bool {
-        !self.watch.is_unconfirmed(self.batch)
+        !self.watch.is_unacknowledged(self.batch)
     }
 }
 
@@ -301,7 +301,7 @@ fn new_client_of_a_shard_awaits_the_replicas_that_only_the_cluster_lists() {
         shown.in_cluster = 2;
         let connection = Connection::new(shown, CUT_OFF);
 
-        let query = connection.watch.query_for_deferred(true).unwrap();
+        let query = connection.watch.query_for_unacknowledged(true).unwrap();
         assert_eq!(query.wait().map(|wait| wait.replicas), Some(2));
     }
 }
@@ -370,7 +370,7 @@ fn replica_without_an_offset_confirms_by_the_count_of_wait() {
 
         let batch = (connection.batch, Duration::ZERO);
         let findings = connection.watch.on_reply(at(millis), batch, &reply, PLAIN);
-        connection.watch.on_deferred(at(millis));
+        connection.watch.on_unacknowledged(at(millis));
         (connection.counts(), findings.event)
     };
 

@@ -8,7 +8,7 @@ use super::NodeMachine;
 use crate::redis::rules::kind::NodeKind;
 use crate::redis::rules::outbox::{LeaveReason, Notice, Output};
 use crate::redis::rules::pipeline::{
-    BatchId, BatchReplies, ClusterContact, Deferral, EndedTry, Findings, QueryReply, ReplicaEvent,
+    AckWait, BatchId, BatchReplies, ClusterContact, EndedTry, Findings, QueryReply, ReplicaEvent,
     Supervisor,
 };
 use crate::request::LoggedOnce;
@@ -45,16 +45,21 @@ impl<S> NodeMachine<S> {
         findings
     }
 
-    /// Passes on the deferred writes of a connection that need no more confirmation, or cannot get
+    /// Passes on the unacknowledged writes of a connection that need no more confirmation, or cannot get
     /// it. Asks the replicas again for the others.
     #[inline(never)]
-    pub(super) fn review_unconfirmed(&mut self, now: Instant, generation: u64, findings: Findings) {
+    pub(super) fn review_unacknowledged(
+        &mut self,
+        now: Instant,
+        generation: u64,
+        findings: Findings,
+    ) {
         let Some(connection) = self.connections.get_mut(generation) else {
             return;
         };
-        let settled = connection.review_unconfirmed(now, &findings);
+        let settled = connection.review_unacknowledged(now, &findings);
 
-        let next_timeout = connection.next_unconfirmed_timeout(now);
+        let next_timeout = connection.next_unacknowledged_timeout(now);
         if let Some(at) = next_timeout {
             self.out.wake_at(at);
         }
@@ -79,7 +84,7 @@ impl<S> NodeMachine<S> {
         for write in settled {
             let number = write.batch;
             let ended = self.protections.failover().judge(generation, write.ended);
-            self.finish_or_defer(now, BatchId { generation, number }, ended);
+            self.finish_or_hold(now, BatchId { generation, number }, ended);
         }
     }
 
@@ -95,26 +100,26 @@ impl<S> NodeMachine<S> {
         let written_at = now.saturating_sub(replies.took());
         let ended = self.protections.judge(batch.generation, written_at, ended);
         let ended = match self.connections.get_mut(batch.generation) {
-            Some(connection) => connection.defer_if_unconfirmed(now, replies, ended),
+            Some(connection) => connection.keep_if_unacknowledged(now, replies, ended),
             None => Some(ended),
         };
 
         match ended {
-            Some(ended) => self.finish_or_defer(now, batch, ended),
-            None => self.out.push_unless_repeated(Output::Deferred),
+            Some(ended) => self.finish_or_hold(now, batch, ended),
+            None => self.out.push_unless_repeated(Output::Unacknowledged),
         }
     }
 
-    /// Returns a deferral for each deferred write whose caller has had none.
-    pub(crate) fn take_deferrals(&mut self) -> Vec<Deferral<S>>
+    /// Returns an `AckWait` for each unacknowledged write whose caller has had none.
+    pub(crate) fn take_ack_waits(&mut self) -> Vec<AckWait<S>>
     where
         S: Clone,
     {
-        let mut deferrals = Vec::new();
+        let mut ack_waits = Vec::new();
         for connection in self.connections.iter_mut() {
-            connection.announce_unconfirmed(&mut deferrals);
+            connection.announce_unacknowledged(&mut ack_waits);
         }
-        deferrals
+        ack_waits
     }
 
     /// Takes the result of [`Output::AskCluster`], which has one only from a majority. The next
@@ -132,13 +137,13 @@ impl<S> NodeMachine<S> {
         }
     }
 
-    /// Passes on more of a backlog of deferred writes, and fails those whose primary is silent.
-    pub(super) fn expire_unconfirmed(&mut self, now: Instant) {
+    /// Passes on more of a backlog of unacknowledged writes, and fails those whose primary is silent.
+    pub(super) fn expire_unacknowledged(&mut self, now: Instant) {
         let connections = self.connections.iter_mut();
         let is_due = |at: Instant| now >= at;
         let due: Vec<(u64, bool)> = connections
-            .filter(|it| it.next_unconfirmed_timeout(now).is_some_and(is_due))
-            .map(|it| (it.generation(), it.is_silent_for_unconfirmed(now)))
+            .filter(|it| it.next_unacknowledged_timeout(now).is_some_and(is_due))
+            .map(|it| (it.generation(), it.is_silent_for_unacknowledged(now)))
             .collect();
 
         for (generation, is_silent) in due {
@@ -147,7 +152,7 @@ impl<S> NodeMachine<S> {
             } else {
                 Findings::default()
             };
-            self.review_unconfirmed(now, generation, findings);
+            self.review_unacknowledged(now, generation, findings);
             self.ask_for_evidence(now);
 
             if is_silent && self.phase.is_up() && self.connections.is_current(generation) {

@@ -12,9 +12,9 @@ use super::watch::{Findings, ReplicaWatch};
 use crate::redis::rules::pipeline::entry::{EndedTry, Entry};
 use crate::request::{MAX_WAIT_FOR_REPLICAS, Request, RequestId};
 
-/// The deferred writes of one connection, oldest first.
-pub(crate) struct UnconfirmedWrites<S> {
-    writes: VecDeque<UnconfirmedWrite<S>>,
+/// The unacknowledged writes of one connection, oldest first.
+pub(crate) struct UnacknowledgedWrites<S> {
+    writes: VecDeque<UnacknowledgedWrite<S>>,
     /// The offset that the candidates have reached in the last list.
     reached: u64,
     /// Set if more writes need nothing more than one review passes on: when the next is due.
@@ -23,7 +23,7 @@ pub(crate) struct UnconfirmedWrites<S> {
     max_silence: Duration,
 }
 
-struct UnconfirmedWrite<S> {
+struct UnacknowledgedWrite<S> {
     batch: u64,
     written_at: Instant,
     /// The offset of the primary in the first list after the write.
@@ -40,18 +40,18 @@ pub(crate) struct SettledWrite<S> {
 }
 
 /// Tells a caller that the server has executed its command, and that the reply waits for a replica.
-pub(crate) struct Deferral<S> {
+pub(crate) struct AckWait<S> {
     pub(crate) sink: S,
     pub(crate) id: CommandId,
     pub(crate) cause: Cause,
 }
 
-/// The executed writes that wait while the node looks for a candidate of the primary.
+/// The executed writes that wait while the node redials, because its primary may be replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Hold {
     #[default]
     Nothing,
-    /// Those that nothing else would repeat at the candidate.
+    /// Those that nothing else would repeat at the new primary.
     Writes,
     /// New leases too.
     WritesAndGrants,
@@ -68,7 +68,7 @@ impl Hold {
     }
 }
 
-impl<S> UnconfirmedWrites<S> {
+impl<S> UnacknowledgedWrites<S> {
     pub(crate) const fn new() -> Self {
         Self {
             writes: VecDeque::new(),
@@ -84,7 +84,7 @@ impl<S> UnconfirmedWrites<S> {
         }
         self.max_silence = self.max_silence.max(ended.entry().reply_timeout);
 
-        self.writes.push_back(UnconfirmedWrite {
+        self.writes.push_back(UnacknowledgedWrite {
             batch,
             written_at,
             offset: None,
@@ -93,8 +93,8 @@ impl<S> UnconfirmedWrites<S> {
         });
     }
 
-    /// Adds a deferral for each write whose caller has had none.
-    pub(crate) fn announce(&mut self, cause: &Cause, deferrals: &mut Vec<Deferral<S>>)
+    /// Adds an `AckWait` for each write whose caller has had none.
+    pub(crate) fn announce(&mut self, cause: &Cause, ack_waits: &mut Vec<AckWait<S>>)
     where
         S: Clone,
     {
@@ -103,7 +103,7 @@ impl<S> UnconfirmedWrites<S> {
             write.is_announced = true;
 
             let entry = write.ended.entry();
-            deferrals.extend(entry.sink.clone().map(|sink| Deferral {
+            ack_waits.extend(entry.sink.clone().map(|sink| AckWait {
                 sink,
                 id: entry.request.id,
                 cause: cause.clone(),
@@ -131,7 +131,7 @@ impl<S> UnconfirmedWrites<S> {
             let has_reached = write.offset.is_some_and(|offset| self.reached >= offset);
 
             let is_held = hold.includes(&write.ended.entry().request);
-            let must_wait = is_held || watch.is_unconfirmed(write.batch);
+            let must_wait = is_held || watch.is_unacknowledged(write.batch);
 
             let failure = if has_reached || !must_wait {
                 watch.on_settled(waited);
@@ -141,7 +141,7 @@ impl<S> UnconfirmedWrites<S> {
             } else if waited >= MAX_WAIT_FOR_REPLICAS {
                 Some(watch.explain())
             } else {
-                watch.on_deferred(write.written_at);
+                watch.on_unacknowledged(write.written_at);
                 break;
             };
             settled.extend(self.writes.pop_front().map(|it| it.end(now, failure)));
@@ -171,7 +171,7 @@ impl<S> UnconfirmedWrites<S> {
 
     /// Ends all writes as if their replies had been lost.
     pub(crate) fn fail_all(self, cause: &Cause) -> impl Iterator<Item = EndedTry<S>> {
-        let fail = |it: UnconfirmedWrite<S>| it.ended.replace(Fault::Unknown(cause.clone()));
+        let fail = |it: UnacknowledgedWrite<S>| it.ended.replace(Fault::Unknown(cause.clone()));
         self.writes.into_iter().map(fail)
     }
 
@@ -205,7 +205,7 @@ impl<S> UnconfirmedWrites<S> {
     }
 }
 
-impl<S> UnconfirmedWrite<S> {
+impl<S> UnacknowledgedWrite<S> {
     fn end(mut self, now: Instant, failure: Option<Cause>) -> SettledWrite<S> {
         self.ended.renew_deadline(now);
 

@@ -1,4 +1,5 @@
-//! Applies what a server tells about its run to the core's [`Quarantine`], which is the long guard.
+//! Applies what a server tells about its run to the core's [`Quarantine`]. The manual calls
+//! that the long guard.
 
 use std::time::Duration;
 

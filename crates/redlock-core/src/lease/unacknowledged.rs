@@ -1,8 +1,8 @@
 //! Keeps a round open while its replies only wait for replicas.
 //!
-//! A reply is *deferred* if the node has executed the command and said yes, and a replica has yet to
+//! A reply is *unacknowledged* if the node has executed the command and said yes, and a replica has yet to
 //! confirm that. Another try would wait for the same replica. So only the deadline of the round
-//! moves: a deferred reply is no vote, and the validity counts from when the command was sent.
+//! moves: an unacknowledged reply is no vote, and the validity counts from when the command was sent.
 
 use core::time::Duration;
 
@@ -16,12 +16,12 @@ use crate::time::Instant;
 
 // For `redlock-driver`, and not part of the API.
 impl LeaseMachine {
-    /// Notes that the reply to the command `id` is deferred. `cause` names the replica, for the
+    /// Notes that the reply to the command `id` is unacknowledged. `cause` names the replica, for the
     /// error of a round that ends without the reply.
     ///
     /// The driver must fail the command if its node stops replying.
     #[doc(hidden)]
-    pub fn handle_deferral(&mut self, now: Instant, id: CommandId, cause: Cause) {
+    pub fn handle_unacknowledged(&mut self, now: Instant, id: CommandId, cause: Cause) {
         self.input(now, |machine| {
             machine.extensions.on_executed(id);
 
@@ -31,7 +31,7 @@ impl LeaseMachine {
                 return;
             }
 
-            machine.round.defer(id, cause);
+            machine.round.await_ack(id, cause);
             if machine.round.awaits_replicas(&machine.nodes)
                 && let Some(until) = machine.end_of_wait_for_replicas()
             {
@@ -77,9 +77,9 @@ impl LeaseMachine {
 }
 
 impl LeaseMachine {
-    /// Sets the deadline of a round with a deferred reply, after the reply of any node.
+    /// Sets the deadline of a round with an unacknowledged reply, after the reply of any node.
     #[cold]
-    pub(super) fn review_deferrals(&mut self) {
+    pub(super) fn review_unacknowledged(&mut self) {
         if !self.round.live {
             return self.hurry_failed_renewal();
         }
@@ -117,7 +117,7 @@ impl LeaseMachine {
 
     /// Returns whether the round that was just won has waited for replicas beyond its timeout.
     pub(super) fn has_waited_for_replicas(&self) -> bool {
-        self.round.has_deferred() && self.time_of_round() > self.spec.operation_timeout()
+        self.round.has_unacknowledged() && self.time_of_round() > self.spec.operation_timeout()
     }
 
     /// Notes for how long the extension that was just won has waited for replicas, and makes up for
@@ -150,7 +150,7 @@ impl LeaseMachine {
 
     /// Returns when the next renewal is due, if the one whose timeout is over has not failed: it
     /// only waits for replicas, and the lease has the time for that.
-    pub(super) fn renewal_after_deferred_one(&self) -> Option<Instant> {
+    pub(super) fn renewal_after_unacknowledged_one(&self) -> Option<Instant> {
         let Phase::Held(held) = &self.phase else {
             return None;
         };

@@ -5,7 +5,7 @@ use super::state::State;
 
 /// Where the data of a server comes from. Clients tell two primaries apart by it.
 #[derive(Clone)]
-pub(super) struct Lineage {
+pub(super) struct ReplicationIds {
     /// The number of the server at the start of the run.
     server: usize,
     /// How often a replica with a run id of its own has taken the place of that server.
@@ -33,7 +33,7 @@ struct Inherited {
 /// The uptime in seconds of a server that has not restarted, at the start of a run.
 const FIRST_UPTIME: u64 = 1_000_000;
 
-impl Lineage {
+impl ReplicationIds {
     pub(super) const fn new(server: usize) -> Self {
         Self {
             server,
@@ -77,7 +77,7 @@ impl Lineage {
         format!("total_net_repl_input_bytes:{bytes}\r\n")
     }
 
-    /// Turns the copy of a primary's lineage into that of its replica, which is promoted next.
+    /// Turns the copy of a primary's ids into that of its replica, which is promoted next.
     pub(super) const fn become_replica(&mut self) {
         self.replacements += 1;
     }
@@ -88,7 +88,7 @@ impl Lineage {
     }
 }
 
-impl Default for Lineage {
+impl Default for ReplicationIds {
     fn default() -> Self {
         Self::new(0)
     }
@@ -96,11 +96,11 @@ impl Default for Lineage {
 
 impl State {
     pub(super) fn run_id(&self, server: usize) -> String {
-        let Lineage {
+        let ReplicationIds {
             server: first,
             replacements,
             ..
-        } = self.servers[server].lineage;
+        } = self.servers[server].ids;
         let restarts = self.servers[server].memory.restarts();
         format!("{first}.{replacements}-{restarts}")
     }
@@ -117,9 +117,9 @@ impl State {
             id: self.stream_id(server),
             offset: self.replica_of(server).confirmed_offset(),
         };
-        let lineage = &mut self.servers[server].lineage;
-        lineage.origin = Origin::Promotion(inherited);
-        lineage.replacements += 1;
+        let ids = &mut self.servers[server].ids;
+        ids.origin = Origin::Promotion(inherited);
+        ids.replacements += 1;
     }
 
     /// Notes that a client reads the run id. At a promoted server, its long guard begins then.
@@ -127,7 +127,7 @@ impl State {
         let Link { client, server, .. } = self.links[link];
 
         if let Some(guard) = self.scenario.restart_guard
-            && self.servers[server].lineage.was_promoted()
+            && self.servers[server].ids.was_promoted()
             && self.met_promotions.insert((client, self.run_id(server)))
         {
             self.disturb(client, self.node_of(server), self.now + guard);
@@ -142,7 +142,7 @@ impl State {
             offset: self.replica_of(server).primary_offset(),
         };
 
-        self.servers[server].lineage.origin = if self.scenario.has_replicas {
+        self.servers[server].ids.origin = if self.scenario.has_replicas {
             Origin::Snapshot(inherited)
         } else {
             Origin::Own

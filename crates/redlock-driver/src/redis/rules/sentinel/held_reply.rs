@@ -10,8 +10,8 @@ use crate::redis::sentinel::rules::replicas::{Write, WriteKind};
 use crate::redis::sentinel::rules::{View, reset_advice};
 use crate::request::Role;
 
-/// A reply that is deferred.
-pub(crate) struct DeferredReply<S> {
+/// A reply that is held.
+pub(crate) struct HeldReply<S> {
     write: Write,
     batch: BatchId,
     /// The replicas that have confirmed it in its last confirmation query. `None` before its first
@@ -28,8 +28,8 @@ pub(crate) struct ExpiredReply<S> {
     pub(crate) repetition: Option<Entry<S>>,
 }
 
-impl<S> DeferredReply<S> {
-    /// Defers a reply that was read at `now`.
+impl<S> HeldReply<S> {
+    /// Holds a reply that was read at `now`.
     pub(super) const fn new(now: Instant, batch: BatchId, ended: EndedTry<S>) -> Self {
         let request = &ended.entry().request;
         let kind = match request.role {
@@ -99,7 +99,7 @@ impl<S> DeferredReply<S> {
         }
     }
 
-    /// Returns until when the reply may be deferred, as of `now`.
+    /// Returns until when the reply may be held, as of `now`.
     pub(super) fn deadline(&self, now: Instant) -> Instant {
         if self.entry().sink.is_none() {
             // A repeated release has no caller, and its own deadline may have passed long ago.

@@ -1,0 +1,171 @@
+//! Lets an acquire wait in its place while its nodes *pause*: they grant nothing for a short time
+//! after a restart, a promotion, an eviction or the loss of a replica.
+//!
+//! The refused attempt is due again, and waits for its admission. That wait uses up none of the
+//! attempts or the time of the acquire.
+
+use alloc::boxed::Box;
+use core::time::Duration;
+
+use crate::cause::Problem;
+use crate::error::{NotAcquired, NotAcquiredReason};
+use crate::lease::nodes::{NodeState, VoteState};
+use crate::lease::phase::{Acquiring, Attempt, DueAttempt, Phase, Stage};
+use crate::lease::{LeaseMachine, Patience};
+use crate::time::Instant;
+
+/// The pause that an acquire has met last. For `redlock-driver`, and not part of the API.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct NodePause {
+    /// When the first attempt was sent that it has refused.
+    pub since: Instant,
+    /// Whether it counts towards the limit of a caller, as the wait for a late replica does.
+    pub is_for_replica: bool,
+    gives_up_at: Instant,
+}
+
+impl NodePause {
+    /// Ends a call at a server that restarts again and again, unless the caller has asked for more
+    /// time.
+    pub const MAX_WAIT: Duration = Duration::from_secs(30);
+}
+
+impl LeaseMachine {
+    /// Returns the pause for whose end the attempt waits that is due.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn node_pause(&self) -> Option<NodePause> {
+        match &self.phase {
+            Phase::Acquiring(Acquiring {
+                stage: Stage::AwaitingAdmission(due),
+                node_pause,
+                ..
+            }) if due.is_paused => node_pause.as_deref().copied(),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the failed attempt needs nodes that will take it soon.
+    pub(super) fn can_wait_for_nodes(&self) -> bool {
+        let is_held_up = self.problems().any(Problem::lets_call_wait);
+        self.needs_admission && is_held_up && self.attempt_report().quorum.needs_waiting_nodes()
+    }
+
+    /// Makes such an attempt due again. Its keys must have been deleted.
+    #[cold]
+    pub(super) fn wait_for_nodes(&mut self) {
+        self.round.live = false;
+
+        let (now, sent_at) = (self.now, self.round.started);
+        let pauses = || self.problems().filter(|it| it.is_pause());
+        let is_paused = pauses().next().is_some();
+        let is_for_replica = pauses().all(|it| it == Problem::LostReplica);
+        let Phase::Acquiring(acquiring) = &mut self.phase else {
+            return;
+        };
+
+        let pause = acquiring.meet_pause(now, sent_at, is_for_replica);
+        let refused_at = match acquiring.limit_in_pause() {
+            Some(limit) if is_paused => limit.min(pause.gives_up_at),
+            Some(_) | None => pause.gives_up_at,
+        };
+        if now >= refused_at {
+            return self.fail_in_pause();
+        }
+
+        // A slow dial has only used up the time of the attempt.
+        if !is_paused {
+            acquiring.reset_attempts(self.spec.operation_timeout());
+            return self.begin_attempt(Attempt::Scheduled);
+        }
+
+        acquiring.stage = Stage::AwaitingAdmission(DueAttempt {
+            attempt: Attempt::Scheduled,
+            since: sent_at,
+            until: refused_at,
+            refused_at,
+            is_paused,
+        });
+    }
+
+    /// Fails the acquire with the replies to the attempt that the pause has refused.
+    pub(super) fn fail_in_pause(&mut self) {
+        let has_limit =
+            matches!(&self.phase, Phase::Acquiring(it) if it.limit_in_pause().is_some());
+        let quorum = self.attempt_report().quorum;
+
+        let seen = quorum.obstacle();
+        let reason = if has_limit {
+            NotAcquiredReason::WaitedInVain { seen }
+        } else {
+            seen.into()
+        };
+        self.fail_acquire(NotAcquired { reason, quorum });
+    }
+
+    fn problems(&self) -> impl Iterator<Item = Problem> {
+        let problem_of = |node: &NodeState| match &node.vote {
+            VoteState::Fault(fault) => Some(fault.cause().problem()),
+            _ => None,
+        };
+        self.nodes.iter().filter_map(problem_of)
+    }
+}
+
+impl Acquiring {
+    /// Gives the acquire back what a pause has taken that has lasted for this time.
+    pub(super) fn resume(&mut self, paused_for: Duration, operation_timeout: Duration) {
+        self.reset_attempts(operation_timeout);
+        if self.limit_in_pause().is_some() {
+            return;
+        }
+
+        if let Patience::Until(end) = &mut self.patience {
+            *end = end.saturating_add(paused_for);
+        }
+        if let Some(limit) = &mut self.confirm_by {
+            *limit = limit.saturating_add(paused_for);
+        }
+    }
+
+    /// Notes that a pause has refused the attempt that was sent at `sent_at`.
+    fn meet_pause(&mut self, now: Instant, sent_at: Instant, is_for_replica: bool) -> NodePause {
+        let longest = now.saturating_add(NodePause::MAX_WAIT);
+        let gives_up_at = match self.patience {
+            Patience::Until(end) => end.max(longest),
+            Patience::Attempts(_) => longest,
+        };
+        let pause = self.node_pause.get_or_insert_with(|| {
+            Box::new(NodePause {
+                since: sent_at,
+                is_for_replica,
+                gives_up_at,
+            })
+        });
+
+        // The count begins again after each refusal, so other attempts lie in between.
+        if self.attempts > 1 {
+            pause.since = sent_at;
+        }
+        pause.is_for_replica = is_for_replica;
+        **pause
+    }
+
+    /// Returns the caller's limit, if that ends the last pause.
+    fn limit_in_pause(&self) -> Option<Instant> {
+        let pause = self.node_pause.as_ref()?;
+        self.confirm_by.filter(|_| pause.is_for_replica)
+    }
+
+    fn reset_attempts(&mut self, operation_timeout: Duration) {
+        *self = Self {
+            skip_until: self.skip_until,
+            confirm_by: self.confirm_by,
+            node_pause: self.node_pause.take(),
+            ..Self::new(self.patience, operation_timeout)
+        };
+    }
+}

@@ -1,0 +1,212 @@
+//! Calls keep their limits and their order through each kind of pause.
+
+use std::sync::Mutex;
+
+use futures_util::future::{join, join_all};
+use redlock_core::Error;
+use redlock_driver::{Locks, Manager};
+
+use super::{calm_scenario, evict_for_a_second, play_cases, require, require_ok};
+use crate::choices::{Choices, Millis, duration};
+use crate::defaults::Deployment;
+use crate::defaults::faults::GUARD;
+use crate::scenario::Scenario;
+use crate::world::cache::Policy;
+use crate::world::handle::{World, pause};
+use crate::world::replica::ReplicaState;
+use crate::world::runtime::{Simulated, manager};
+
+#[test]
+fn callers_of_one_lock_keep_their_order() {
+    let limits = [None, Some(duration(2 * GUARD))];
+    let cases = Pause::ALL.map(|kind| limits.map(|limit| (kind, limit)));
+
+    let cases = cases.into_iter().flatten();
+    play_cases(cases, scenario, async |world, (kind, limit)| {
+        let lock = kind.begin(&world).await.lock("{a}shared");
+        let served = Mutex::new(Vec::new());
+
+        let (world, lock, order) = (&world, &lock, &served);
+        let call = |number: Millis| async move {
+            pause(number * 150).await;
+            let lease = match limit {
+                Some(limit) => lock.acquire_within(limit).await,
+                None => lock.acquire().await,
+            };
+
+            if let Some(lease) = require_ok(world, lease) {
+                order.lock().unwrap().push(number);
+                require_ok(world, lease.release().await);
+            }
+        };
+        join_all((0..20).map(call)).await;
+
+        require(world, "order", served.into_inner().unwrap().is_sorted());
+    });
+}
+
+#[test]
+fn limit_begins_after_the_pause_unless_a_replica_is_lost() {
+    let cases = Pause::ALL.map(|kind| Call::ALL.map(|call| (kind, call)));
+
+    let cases = cases.into_iter().flatten();
+    play_cases(cases, scenario, async |world, (kind, call)| {
+        let manager = kind.begin(&world).await;
+        let begun = world.now();
+
+        // Each caller keeps what it gets, so the last one finds all taken after the pause.
+        let caller = async || (call.acquire_within(&manager).await, world.now() - begun);
+        let results = join_all([caller(), caller(), caller()]).await;
+
+        let (acquired, failed): (Vec<_>, Vec<_>) = results.iter().partition(|(it, _)| it.is_ok());
+        let (holders, paused) = match kind {
+            Pause::LostReplica => (0, 0),
+            _ => (call.resources(), GUARD),
+        };
+        require(&world, "progress", acquired.len() == holders);
+
+        let in_time = paused + LIMIT / 2..=paused + LIMIT + SLACK;
+        for (_, took) in failed {
+            let message = format_args!("it has failed after {took} ms");
+            world
+                .state()
+                .require("deadline", in_time.contains(took), message);
+        }
+    });
+}
+
+#[test]
+fn calls_of_a_whole_pause_succeed_at_a_slow_server() {
+    let scenario = |_, choices: &mut Choices| {
+        let mut scenario = calm_scenario(Deployment::Plain, choices);
+        scenario.clients[0].distances.fill(24);
+        scenario
+    };
+
+    play_cases(Pause::ALL, scenario, async |world, kind| {
+        let manager = kind.begin(&world).await;
+
+        let (world, manager) = (&world, &manager);
+        let call = |number: Millis| async move {
+            pause(number * 2).await;
+            let lease = manager.lock(format!("{{a}}{number}")).try_acquire().await;
+            require_ok(world, lease);
+        };
+        join_all((0..1_000).map(call)).await;
+    });
+}
+
+#[test]
+fn call_for_several_locks_holds_none_while_one_server_pauses() {
+    let scenario = |(), choices: &mut Choices| calm_scenario(Deployment::Cluster, choices);
+
+    play_cases([()], scenario, async |world, ()| {
+        let [first, second] = [0, 1].map(|client| manager(&world, client));
+        let primary = world.state().primary();
+        world.state().restart(primary, 10);
+        pause(100).await;
+
+        let locks = Locks::new([first.lock("{a}paused"), first.lock("{b}free")]);
+        let rival = async {
+            pause(200).await;
+            if let Some(lease) = require_ok(&world, second.lock("{b}free").try_acquire().await) {
+                require_ok(&world, lease.release().await);
+            }
+        };
+        let (leases, ()) = join(locks.try_acquire(), rival).await;
+
+        require_ok(&world, leases);
+        require(&world, "exclusion", world.now() >= GUARD);
+    });
+}
+
+/// Why a server grants nothing for a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pause {
+    Restart,
+    Promotion,
+    Eviction,
+    LostReplica,
+}
+
+/// The interfaces that have a limit.
+#[derive(Clone, Copy, Debug)]
+enum Call {
+    Lock,
+    LockAll,
+    LockAny,
+    Locks,
+}
+
+const LIMIT: Millis = 400;
+
+/// The time for a dial and a poll.
+const SLACK: Millis = 150;
+
+impl Pause {
+    const ALL: [Self; 4] = [
+        Self::Restart,
+        Self::Promotion,
+        Self::Eviction,
+        Self::LostReplica,
+    ];
+
+    /// Returns a manager whose next call meets this pause.
+    async fn begin(self, world: &World) -> Manager<Simulated> {
+        let manager = manager(world, 0);
+        match self {
+            Self::Restart => {
+                world.state().restart_empty(0, 10);
+                pause(100).await;
+            }
+            Self::Promotion => {
+                world.state().crash_behind_address(10);
+                pause(10).await;
+                world.state().promote_without_replica(3_600_000);
+            }
+            Self::Eviction => {
+                world.state().limit_memory(Policy::VolatileLru);
+                let _evicted = super::lock(world, 1).acquire().await.unwrap();
+                evict_for_a_second(world, 0).await;
+            }
+            Self::LostReplica => {
+                let lease = manager.lock("{a}first").acquire().await.unwrap();
+                lease.release().await.unwrap();
+                world
+                    .state()
+                    .disturb_replica(0, ReplicaState::Gone, 3_600_000);
+            }
+        }
+        manager
+    }
+}
+
+impl Call {
+    const ALL: [Self; 4] = [Self::Lock, Self::LockAll, Self::LockAny, Self::Locks];
+
+    /// Returns how many callers can succeed.
+    const fn resources(self) -> usize {
+        match self {
+            Self::LockAny => 2,
+            Self::Lock | Self::LockAll | Self::Locks => 1,
+        }
+    }
+
+    async fn acquire_within(self, manager: &Manager<Simulated>) -> Result<Box<dyn Send>, Error> {
+        let (limit, names) = (duration(LIMIT), ["{a}one", "{a}two"]);
+
+        Ok(match self {
+            Self::Lock => Box::new(manager.lock(names[0]).acquire_within(limit).await?),
+            Self::LockAll => Box::new(manager.lock_all(names).acquire_within(limit).await?),
+            Self::LockAny => Box::new(manager.lock_any(names).acquire_within(limit).await?),
+            Self::Locks => {
+                let locks = Locks::new(names.map(|name| manager.lock(name)));
+                Box::new(locks.acquire_within(limit).await.map_err(|it| it.error)?)
+            }
+        })
+    }
+}
+
+fn scenario<C>(_: C, choices: &mut Choices) -> Scenario {
+    calm_scenario(Deployment::Plain, choices)
+}
