@@ -35,6 +35,17 @@ fn fenced_lease_is_kept_through_two_restarts_with_an_earlier_key_or_its_own() {
 }
 
 #[test]
+fn lease_with_a_shared_counter_is_kept_after_another_restore_has_raised_that() {
+    let setup = Setup {
+        fenced: true,
+        shares_counter: true,
+        coverage: vec![EarlierKeyReplaced],
+        ..after_earlier_holder(1)
+    };
+    verify(&setup, 290);
+}
+
+#[test]
 fn lease_without_renewal_is_kept_with_an_earlier_key_or_its_own() {
     let setup = Setup {
         snapshots: 1,
@@ -54,7 +65,7 @@ fn lease_on_two_of_three_nodes_is_kept_with_an_earlier_key_or_its_own() {
         coverage: vec![EarlierKeyReplaced, OwnKeyKept],
         ..two_of_three_after_earlier_holder()
     };
-    verify(&setup, 2_189);
+    verify(&setup, 2_225);
 }
 
 #[test]
@@ -159,6 +170,16 @@ fn probe_that_is_ignored_keeps_a_lease_that_another_client_has() {
 fn later_key_with_a_shorter_ttl_is_replaced_within_two_ticks_of_the_last_reply() {
     assert_later_key_is_replaced(&before_later_holder(SHORTER_TTL));
     assert_later_key_is_replaced(&cut_off_for(2));
+}
+
+/// This is a limit: a shared counter that is above our token may have been raised by a restore.
+#[test]
+fn shared_counter_does_not_protect_a_later_key_with_a_shorter_ttl() {
+    assert_later_key_is_replaced(&Setup {
+        fenced: true,
+        shares_counter: true,
+        ..before_later_holder(SHORTER_TTL)
+    });
 }
 
 /// This is a limit: a reply about another key ends a silence too.

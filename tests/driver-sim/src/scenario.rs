@@ -275,6 +275,11 @@ impl Scenario {
         self.fault_group.is_some()
     }
 
+    /// Returns whether the restore of another resource may raise the fencing counter.
+    pub(crate) fn raises_counter(&self) -> bool {
+        self.fault_group == Some(FaultGroup::Restarts)
+    }
+
     /// Returns whether clients with the default settings have one plain URL, which may come to lead
     /// to two primaries.
     pub(crate) const fn has_one_address(&self) -> bool {

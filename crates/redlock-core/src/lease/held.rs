@@ -31,6 +31,9 @@ use crate::time::Instant;
 /// By how much each further late renewal multiplies the pause before the next one.
 const BACKOFF_FACTOR: u32 = 4;
 
+/// How long after a refusal its node is repaired. Short work has ended by then.
+const FIRST_REPAIR_DELAY: Duration = Duration::from_millis(250);
+
 impl LeaseMachine {
     /// Starts to hold the lease after a successful attempt.
     pub(super) fn hold(&mut self, valid_until: Instant, attempt: u32) {
@@ -51,6 +54,8 @@ impl LeaseMachine {
             extension_delay: Duration::ZERO,
             has_waited_for_replicas: false,
             recovery: None,
+            repair_at: None,
+            early_repairs: 0,
         };
         // `max_hold` may end the lease before its validity does.
         let valid_until = held.end();
@@ -64,6 +69,9 @@ impl LeaseMachine {
         self.end_take_over();
         self.round.live = false;
         self.schedule_renewal(self.round.started, ttl);
+        if self.nodes.iter().any(|node| node.vote == VoteState::No) {
+            self.plan_repair();
+        }
         if self.nodes.iter().any(NodeState::is_unchecked) {
             self.begin_recovery();
         }
@@ -72,6 +80,27 @@ impl LeaseMachine {
             fencing: self.fencing,
             attempt,
         });
+    }
+
+    /// Makes the next renewal early, because a node has refused our key. As a rule, the key there is
+    /// that of a rival who has failed and deletes it, and without the node one crash may end the lease.
+    #[cold]
+    pub(super) fn plan_repair(&mut self) {
+        let config = self.spec.config();
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
+        if !config.repair() || config.renewal() == Renewal::Off || held.repair_at.is_some() {
+            return;
+        }
+
+        // A key that stays there must not multiply the renewals.
+        let delay =
+            FIRST_REPAIR_DELAY.saturating_mul(2_u32.saturating_pow(held.early_repairs.into()));
+        let repair_at = self.now.saturating_add(delay);
+        held.early_repairs = held.early_repairs.saturating_add(1);
+        held.repair_at = Some(repair_at);
+        held.renew_at = held.renew_at.map(|renew_at| renew_at.min(repair_at));
     }
 
     /// Ends the lease if its time is over. No reply can change that.
@@ -157,6 +186,9 @@ impl LeaseMachine {
         }
 
         let repair = operation == Operation::Renew && self.spec.config().repair();
+        if repair {
+            held.repair_at = None;
+        }
         let extension = Broadcast {
             kind: Kind::CompareAndPexpire,
             ttl,
@@ -506,7 +538,8 @@ impl LeaseMachine {
         };
         let interval = self.spec.config().renew_interval(granted);
         let soonest = self.now.saturating_add(MIN_PAUSE);
-        held.renew_at = interval.map(|interval| started.saturating_add(interval).max(soonest));
+        let regular = interval.map(|interval| started.saturating_add(interval));
+        held.renew_at = regular.map(|at| at.min(held.repair_at.unwrap_or(at)).max(soonest));
     }
 
     /// Ends the round, and starts the extension that has waited for it, if there is one.

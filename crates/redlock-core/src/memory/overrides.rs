@@ -10,6 +10,7 @@ use core::time::Duration;
 
 use super::clock::between;
 use super::server::Server;
+use crate::command::script::SHARED_COUNTER;
 use crate::command::{Intent, Override, Reply, ServerError};
 use crate::token::{FencingToken, Token};
 
@@ -115,8 +116,10 @@ impl Server<'_> {
 
         if let (Some(number), Intent::FencedAcquire { fence, .. }) = (number, intent) {
             let counter = self.counter(fence)?.parse();
-            let is_behind = counter.is_ok_and(|counter: u64| counter < number.get());
-            if has_other && !is_behind {
+            let is_behind = counter.as_ref().is_ok_and(|it: &u64| *it < number.get());
+            let is_ours = counter == Ok(number.get());
+            let may_be_raised = replaced.starts_with(SHARED_COUNTER) && !is_ours;
+            if has_other && !is_behind && !may_be_raised {
                 return Ok(Reply::Nil);
             }
             if is_behind && others.is_empty() {

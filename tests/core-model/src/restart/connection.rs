@@ -1,5 +1,6 @@
 //! The connection of the holder to one server, which applies the guard as the driver does.
 
+use redlock_core::script::SHARED_COUNTER;
 use redlock_core::{
     Cause, CauseKind, Command, CommandExtras, CommandId, Fault, MemoryScript, OtherHolders,
     Override, Problem, Reply, RestartGuard, RunChange, RunIdentity,
@@ -28,8 +29,8 @@ pub(super) struct Request {
     pub(super) command: Command,
     pub(super) extras: CommandExtras,
     pub(super) overridden: Option<Override>,
-    /// The tokens of the earlier holders whose keys the second try of a restore replaces.
-    pub(super) replaced: Option<String>,
+    /// The last argument of a restore, which has the tokens of earlier holders in its second try.
+    pub(super) replaced: String,
     /// It was sent before the last tick.
     pub(super) is_late: bool,
 }
@@ -169,7 +170,7 @@ impl Connection {
             && let Ok(reply) = &result
             && let Some(others) = OtherHolders::of(reply)
         {
-            let is_first_try = request.replaced.is_none();
+            let is_first_try = request.replaced.len() <= SHARED_COUNTER.len();
             if is_first_try && counts && self.may_replace(setup, now, others) {
                 self.send_again(request, others);
                 return None;
@@ -200,7 +201,7 @@ impl Connection {
     fn send_again(&mut self, restore: Request, others: OtherHolders<'_>) {
         let tokens = str::from_utf8(others.tokens).unwrap();
         self.enqueue(Request {
-            replaced: Some(tokens.to_owned()),
+            replaced: restore.replaced + tokens,
             is_late: false,
             ..restore
         });
@@ -253,12 +254,10 @@ impl Request {
     }
 
     fn script(&self) -> MemoryScript {
-        match (self.overridden, &self.replaced) {
-            (Some(Override::Restore(number)), Some(tokens)) => {
-                MemoryScript::Replace(number, tokens.clone())
-            }
-            (Some(overridden), _) => MemoryScript::Override(overridden),
-            (None, _) => MemoryScript::OfIntent,
+        match self.overridden {
+            Some(Override::Restore(number)) => MemoryScript::Replace(number, self.replaced.clone()),
+            Some(overridden) => MemoryScript::Override(overridden),
+            None => MemoryScript::OfIntent,
         }
     }
 

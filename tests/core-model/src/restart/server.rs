@@ -40,6 +40,12 @@ impl Server {
         self.snapshot = self.node.clone();
     }
 
+    /// Gives the snapshot a fencing counter above all tokens of the model.
+    pub(super) fn raise_saved_counter(&mut self) {
+        let above_all = instant(u8::MAX).since_epoch().as_micros().to_string();
+        self.snapshot.set(instant(0), FENCING_KEY, &above_all, None);
+    }
+
     pub(super) fn has_unsaved_changes(&self) -> bool {
         self.snapshot != self.node
     }

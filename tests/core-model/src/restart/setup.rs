@@ -39,6 +39,9 @@ pub struct Setup {
     pub renewal: Option<u8>,
     /// Whether leases have fencing tokens.
     pub fenced: bool,
+    /// Whether their counter is shared. Another resource has then raised it in the snapshot of an
+    /// earlier holder, as its restore would.
+    pub shares_counter: bool,
     /// Whether the last server misses the acquire of the holder.
     pub misses_last_node: bool,
     /// Whether the path begins while the acquire is in flight. Otherwise the lease is held.
@@ -121,6 +124,7 @@ impl Setup {
             reach: Reach::WithinGuard,
             renewal: Some(2),
             fenced: false,
+            shares_counter: false,
             misses_last_node: false,
             begins_with_acquire: nodes == 1,
             may_end: false,

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use redlock_core::script::SHARED_COUNTER;
 use redlock_core::{
     Cause, CauseKind, Command, Event, Fault, FencingToken, Instant, Intent, LeaseMachine,
     LeaseState, LossReason, NodeId, Output, Patience, ReleaseOutcome, Reply,
@@ -90,6 +91,9 @@ impl World {
 
         for server in &mut self.servers {
             server.take_snapshot();
+            if setup.shares_counter {
+                server.raise_saved_counter();
+            }
             server.remove_key(0);
         }
     }
@@ -340,7 +344,12 @@ impl World {
             extras: self.machine.extras(&command),
             overridden: self.machine.override_of(&command),
             command,
-            replaced: None,
+            replaced: if setup.shares_counter {
+                SHARED_COUNTER
+            } else {
+                ""
+            }
+            .to_owned(),
             is_late: false,
         };
 

@@ -33,7 +33,7 @@ macro_rules! configure {
     ($caller:ident, $type:ident, $lock:expr, $is_fenced:expr, $is_shared:expr) => {{
         let (mut lock, world, choices) = ($lock, &$caller.world, &mut $caller.choices);
         let scenario = &world.scenario;
-        if $is_shared {
+        if $is_shared || ($is_fenced && scenario.raises_counter()) {
             lock = counted!(world, $type::shared_fencing(lock, COUNTER));
         } else if $is_fenced {
             lock = counted!(world, $type::fencing(lock, COUNTER));
@@ -247,7 +247,9 @@ impl Caller {
                 let size = if self.uses(Feature::LockAll, 2) { 2 } else { 1 };
                 let parts = resources.chunks(size).map(|part| self.lock(part));
                 let parts = parts.map(|lock| {
-                    if is_fenced {
+                    if is_fenced && self.world.scenario.raises_counter() {
+                        lock.shared_fencing(COUNTER)
+                    } else if is_fenced {
                         lock.fencing(COUNTER)
                     } else {
                         lock

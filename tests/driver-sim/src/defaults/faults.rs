@@ -2,6 +2,7 @@
 //!
 //! The protections cover one such fault at a time. So each begins only when the last one is over.
 
+use futures_util::future::join;
 use redlock_core::RestartGuard;
 
 use super::{Deployment, Workload};
@@ -32,6 +33,8 @@ listed! {
         RestartWithData,
         RestartEmpty,
         RestartFromSnapshot,
+        /// The same, and another process is the first to restore a lease with the shared counter.
+        RestartWithRaisedCounter,
         /// The replica takes the place of the primary, with only the writes that it has confirmed.
         Failover,
         /// The same, and the old primary stays a primary behind the same plain URL.
@@ -41,6 +44,8 @@ listed! {
         ReplicaLags,
         ReplicaLoads,
         ReplicaFreezes,
+        /// The replica of a cluster seems frozen to its primary, and tells clients `BUSY` or `LOADING`.
+        ReplicaIsBusy,
         ReplicaVanishes,
         /// It evicts the locks, and stays full until they would have expired.
         CacheStaysFull,
@@ -90,15 +95,17 @@ impl FaultGroup {
 impl ServerFault {
     pub(super) const fn group(self) -> FaultGroup {
         match self {
-            Self::RestartWithData | Self::RestartEmpty | Self::RestartFromSnapshot => {
-                FaultGroup::Restarts
-            }
+            Self::RestartWithData
+            | Self::RestartEmpty
+            | Self::RestartFromSnapshot
+            | Self::RestartWithRaisedCounter => FaultGroup::Restarts,
             Self::Failover
             | Self::OldPrimaryStays
             | Self::OldPrimaryReturns
             | Self::ReplicaLags
             | Self::ReplicaLoads
             | Self::ReplicaFreezes
+            | Self::ReplicaIsBusy
             | Self::ReplicaVanishes => FaultGroup::Replicas,
             Self::CacheStaysFull
             | Self::CacheFillsBriefly
@@ -114,6 +121,10 @@ impl ServerFault {
     fn is_used(self, deployment: Deployment, workload: Workload) -> bool {
         if self.has_two_primaries() {
             return deployment == Deployment::Plain;
+        }
+
+        if self == Self::ReplicaIsBusy {
+            return deployment == Deployment::Cluster;
         }
 
         // A flush deletes the items, and leaves nothing to check.
@@ -165,9 +176,12 @@ pub(super) async fn play(world: &World, fault: ServerFault, choices: &mut Choice
             world.state().restart_empty(server, span);
             await_guard(world, span).await;
         }
-        ServerFault::RestartFromSnapshot => {
+        ServerFault::RestartFromSnapshot | ServerFault::RestartWithRaisedCounter => {
             world.state().take_snapshot(server);
             pause(choices.within(0..=6 * world.scenario.timeout)).await;
+            if fault == ServerFault::RestartWithRaisedCounter {
+                world.state().raise_saved_counter(server);
+            }
             world.state().restart_from_snapshot(server, span);
             await_guard(world, span).await;
         }
@@ -183,6 +197,12 @@ pub(super) async fn play(world: &World, fault: ServerFault, choices: &mut Choice
         }
         ServerFault::ReplicaFreezes => {
             disturb_replica(world, ReplicaState::Frozen, span, choices).await;
+        }
+        ServerFault::ReplicaIsBusy => {
+            let is_loading = choices.one_in(2);
+            let freeze = disturb_replica(world, ReplicaState::Frozen, span, choices);
+            let reply = async { world.state().make_replica_busy(server, is_loading) };
+            join(freeze, reply).await;
         }
         ServerFault::ReplicaVanishes => {
             disturb_replica(world, ReplicaState::Gone, span, choices).await;

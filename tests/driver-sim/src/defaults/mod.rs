@@ -14,6 +14,7 @@ use crate::choices::{Choices, Millis, millis};
 use crate::cluster::{self, on_cluster};
 use crate::scenario::{Client, ConnectionKind, Feature, NodeFault, Scenario};
 use crate::sentinel::{self, behind_sentinels};
+use crate::world::follower::Follower;
 use crate::{queue, run};
 
 /// How the clients find their server.
@@ -179,6 +180,15 @@ fn restrict_to_group(
     if group == FaultGroup::Replicas {
         scenario.has_second_replica = deployment == Deployment::Cluster && choices.one_in(2);
         scenario.has_info = deployment != Deployment::Plain || !choices.one_in(4);
+    }
+
+    // Behind a plain URL, only a follower without a port is known not to be promoted.
+    if group == FaultGroup::Replicas && scenario.has_info && choices.one_in(2) {
+        let has_port = deployment != Deployment::Plain && choices.one_in(2);
+        scenario.follower = Some(match has_port {
+            true => Follower::SlowStandby,
+            false => Follower::SlowTool,
+        });
     }
 
     // With this fault, a failover may follow right behind any write.

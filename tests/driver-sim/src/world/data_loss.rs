@@ -7,6 +7,7 @@ use redlock_tests::harness::bulk;
 
 use super::state::State;
 use crate::choices::Millis;
+use crate::scenario::COUNTER;
 
 /// What a server has written to its disk. By default that is nothing.
 #[derive(Default)]
@@ -37,6 +38,21 @@ impl State {
 
         let keys = self.servers[self.node_of(server)].memory.clone();
         self.servers[server].disk.save(keys, self.now);
+    }
+
+    /// Gives the snapshot of a server a fencing counter above all tokens so far, as the restore of a
+    /// later lease on another resource would.
+    pub(crate) fn raise_saved_counter(&mut self, server: usize) {
+        let now = self.instant();
+        let current = self.servers[self.node_of(server)].memory.get(now, COUNTER);
+
+        if let Some(number) = current.and_then(|it| it.parse::<u64>().ok()) {
+            let raised = (number + 1).to_string();
+            self.servers[server]
+                .disk
+                .keys
+                .set(now, COUNTER, &raised, None);
+        }
     }
 
     /// Crashes a server. After `span` it starts with the keys of its last snapshot.

@@ -1,6 +1,7 @@
-//! Gives the current primary a further follower, which confirms at once and is never promoted.
+//! Gives the current primary a further follower, which is never promoted.
 
 use super::info::ListedReplica;
+use super::replica::FIRST_OFFSET;
 use super::sentinel::FORMER;
 use super::state::State;
 use crate::coverage::listed;
@@ -12,6 +13,19 @@ listed! {
         Standby,
         /// A migration tool, which announces no port.
         Tool,
+        /// The same two, which answer the primary and confirm no write in time.
+        SlowStandby,
+        SlowTool,
+    }
+}
+
+impl Follower {
+    pub(crate) const fn has_port(self) -> bool {
+        matches!(self, Self::Standby | Self::SlowStandby)
+    }
+
+    pub(crate) const fn is_prompt(self) -> bool {
+        matches!(self, Self::Standby | Self::Tool)
     }
 }
 
@@ -26,14 +40,15 @@ impl State {
             return None;
         }
 
-        let port = match follower {
-            Follower::Standby => 6379,
-            Follower::Tool => 0,
+        let offset = if follower.is_prompt() {
+            self.replica_known_to(server).primary_offset()
+        } else {
+            FIRST_OFFSET - 1
         };
         Some(ListedReplica {
             host: HOST.to_owned(),
-            port,
-            offset: self.replica_known_to(server).primary_offset(),
+            port: if follower.has_port() { 6379 } else { 0 },
+            offset,
             silence: 0,
         })
     }

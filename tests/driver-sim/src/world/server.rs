@@ -97,7 +97,7 @@ impl State {
                 // This is a part of the dial too, after whose end a call may begin again.
                 let waits_until = self.now + self.scenario.timeout;
                 self.delayed_until = self.delayed_until.max(waits_until);
-                bulk("a primary:1@2 myself,master -\nb replica:1@2 slave,fail a\n")
+                bulk(&self.cluster_nodes(number))
             }
             ["CLIENT", "ID"] => {
                 // This is a part of the dial too, after whose end a call may begin again.

@@ -124,6 +124,7 @@ pub(crate) struct Server {
     pub(super) down_until: Millis,
     pub(super) drops_connects_until: Millis,
     pub(super) loading_until: Millis,
+    pub(super) script_until: Millis,
     pub(super) read_only_until: Millis,
 }
 

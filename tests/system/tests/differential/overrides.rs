@@ -140,7 +140,13 @@ fn restore_treats_the_keys_of_other_holders_as_its_model_does() {
         .iter()
         .flat_map(|first| values.map(|second| [*first, second]));
     for state in states {
-        for (counter, replaced) in [("6", ""), ("6", &earlier[..]), ("7", &earlier)] {
+        let shared = script::SHARED_COUNTER.to_owned() + &earlier;
+        let with_earlier = ["6", "7", "8"].map(|it| [(it, &earlier[..]), (it, &shared[..])]);
+        for (counter, replaced) in with_earlier
+            .into_iter()
+            .flatten()
+            .chain([("6", ""), ("8", "*")])
+        {
             let mut model = MemoryNode::new();
             cmd("DEL").arg(&keys).exec(&mut connection).unwrap();
             for (key, value) in keys.iter().zip(state) {

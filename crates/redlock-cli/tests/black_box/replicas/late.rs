@@ -1,14 +1,17 @@
 //! A replica that loads its copy, lags or is frozen delays calls, and fails none.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use redlock_tests::harness::{
-    HANG_LIMIT, Monitor, Stopwatch, Warnings, may_own_servers, wait_until,
+    HANG_LIMIT, Monitor, SentinelDeployment, Stopwatch, Warnings, may_own_servers, wait_until,
 };
 use redlock_tokio::claims::{Added, Claim, Claims};
 use redlock_tokio::{Lease, Lock, Manager, Renewal, Ticket};
+use rustix::process::Signal;
 use tokio::time::sleep;
 
 use super::support::{
@@ -80,6 +83,78 @@ fn frozen_replica_of_two_pauses_a_shard_for_at_most_3_s() {
         let times = join_all(calls).await;
         println!("{times:.1?}");
         assert!(times.iter().all(|took| *took <= promised(seconds(3))));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn replica_that_confirms_only_after_the_end_of_each_lease_is_ruled_out() {
+    if !may_own_servers() {
+        return;
+    }
+    let servers = Deployment::start(Kind::PlainUrl);
+
+    runtime().block_on(async {
+        let manager = connected_manager(&servers.url()).await;
+        servers.primary().relay().delay_replication(seconds(4));
+
+        let lock = manager.lock(resource("short")).ttl(seconds(3));
+        let (lease, took) = timed(lock.acquire()).await;
+        let _lease = lease.unwrap();
+        assert!(took <= promised(RULED_OUT_AFTER + seconds(2)), "{took:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn signal_ends_a_job_with_at_least_although_the_replica_is_frozen() {
+    if !may_own_servers() {
+        return;
+    }
+    let servers = Deployment::start(Kind::PlainUrl);
+    let mut job = Job::with_options(&servers.url(), "--at-least 5m");
+    servers.replica().freeze();
+
+    let watch = Stopwatch::start();
+    job.running.signal(Signal::TERM);
+    job.running.finish();
+
+    // The program has a longer timeout in the short form, for the release and for its shutdown.
+    let (took, limit) = (watch.elapsed(), promised(promised(seconds(2))));
+    assert!(took <= limit, "{took:?}");
+    assert!(servers.primary().pttl(&resource("job")) > 60_000);
+}
+
+#[test]
+#[ignore = "slow"]
+fn calls_of_a_queue_wait_through_a_planned_failover() {
+    if !may_own_servers() {
+        return;
+    }
+    let deployment = SentinelDeployment::start();
+
+    runtime().block_on(async {
+        let queue = Claims::new(&manager(&deployment.url()), resource("queue")).unwrap();
+        queue.add("first", "").await.unwrap();
+
+        let is_over = Arc::new(AtomicBool::new(false));
+        let (adding, must_stop) = (queue.clone(), Arc::clone(&is_over));
+        let adds = tokio::spawn(async move {
+            let mut added = 1;
+            while !must_stop.load(Ordering::Relaxed) {
+                adding.add(&added.to_string(), "").await.unwrap();
+                added += 1;
+                sleep(ms(10)).await;
+            }
+            added
+        });
+
+        deployment.promote();
+        sleep(seconds(2)).await;
+        is_over.store(true, Ordering::Relaxed);
+
+        let added = adds.await.unwrap();
+        assert_eq!(queue.counts().await.unwrap().ready, added);
     });
 }
 
@@ -428,8 +503,13 @@ struct Job {
 
 impl Job {
     fn start(url: &str) -> Self {
+        Self::with_options(url, "")
+    }
+
+    fn with_options(url: &str, options: &str) -> Self {
         let files = Files::new();
-        let mut command = program(url, &format!("run --resource {} --", resource("job")));
+        let line = format!("run --resource {} {options} --", resource("job"));
+        let mut command = program(url, &line);
         let script = "touch begun; until [ -e end ]; do sleep 1; done";
         let running = Running::start(command.args(["sh", "-c", script]).current_dir(&files));
 

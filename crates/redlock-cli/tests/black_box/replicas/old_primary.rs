@@ -1,4 +1,4 @@
-//! A primary without a replica may have been replaced. The client looks for its successor.
+//! A primary without a replica may have been replaced. The client dials for the new one.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ fn death_of_the_only_replica_pauses_calls_once_on_each_server() {
         let extended = lock("extended").acquire().await.unwrap();
         replica.kill();
 
-        // The client looks for a successor for 16 s.
+        // The client redials for 16 s.
         let calls = (0..80).map(async |number| {
             sleep(number * ms(250)).await;
             timed(lock_and_add(&manager, number)).await.1

@@ -72,6 +72,28 @@ fn partition_under_traffic_with_a_far_replica_outside_gives_no_second_holder() {
     });
 }
 
+/// The follower inside confirms each write. Only `INFO` tells it from a replica.
+#[test]
+#[ignore = "slow"]
+fn follower_that_is_no_member_confirms_for_no_replica_outside() {
+    if !may_own_servers() {
+        return;
+    }
+    let cluster = cluster(1, &users());
+    let primary = primary_of(&cluster);
+    let follower = Server::builder().relayed().start();
+    follower.follow(primary);
+    primary.wait_for_confirmation(2);
+
+    runtime().block_on(async {
+        let users = ["inside", "locker"];
+        let partition = Partition::begin(&cluster, &[primary], &users, seconds(30)).await;
+        let rival = partition.wait_for_failover().await;
+
+        partition.compete_for(seconds(12), &rival).await;
+    });
+}
+
 /// Only the network between the servers is split.
 #[test]
 #[ignore = "slow"]
@@ -191,13 +213,13 @@ impl<'a> Partition<'a> {
             old.keys_matching(&resource("*-running-at-0-s")).len() == self.held.len()
         });
 
-        let successor = self.cluster.replicas().last().unwrap();
+        let promoted = self.cluster.replicas().last().unwrap();
         wait_until("the replica is promoted", 2 * HANG_LIMIT, || {
             std::thread::sleep(ms(100));
-            successor.info("role").as_deref() == Some("master")
+            promoted.info("role").as_deref() == Some("master")
         });
 
-        let url = format!("redis+cluster://{}", successor.public_address());
+        let url = format!("redis+cluster://{}", promoted.public_address());
         connected_manager(&as_user("outside", &url)).await
     }
 

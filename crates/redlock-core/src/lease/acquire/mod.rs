@@ -167,6 +167,10 @@ impl LeaseMachine {
         node.on_acquire_reply(&vote);
         self.proposer.observe(&vote);
         if !matches!(self.phase, Phase::Acquiring(_)) {
+            if vote == Vote::No && node.needs_repair() {
+                self.plan_repair();
+            }
+
             // The lease is held, and a refusal may show that fewer nodes than a quorum can have our
             // key. `decide_extension` checks for that loss also if no extension is under way.
             return self.decide_extension();

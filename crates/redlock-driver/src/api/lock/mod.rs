@@ -419,8 +419,8 @@ impl<R: Runtime> Lock<R> {
         self.rebuild_spec()
     }
 
-    /// Takes a fencing token from a counter that other resources use too. On one node it is the
-    /// same as [`fencing`](Self::fencing).
+    /// Takes a fencing token from a counter that other resources use too. Unlike with
+    /// [`fencing`](Self::fencing), their restores after a restart cannot cost this lease.
     ///
     /// On several nodes, acquires of other resources cannot make this one fail. It takes one or two
     /// round trips, within one operation timeout. Tokens of one resource grow from holder to

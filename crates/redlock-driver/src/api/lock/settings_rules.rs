@@ -62,6 +62,8 @@ impl<R: Runtime> Lock<R> {
             self.acquirer
                 .support()
                 .require_redis("shared_fencing on several nodes")?;
+        }
+        if self.shares_counter {
             spec = spec.with_shared_counter();
         }
 

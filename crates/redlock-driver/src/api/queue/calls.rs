@@ -128,7 +128,7 @@ impl QueueCalls {
     /// Sends the calls of a backlog and delivers their replies, until none is left.
     async fn send_all(&self, backlog: &Arc<Backlog>, runtime: &impl Runtime, node: &Node) {
         let mut in_flight = FuturesUnordered::new();
-        let mut unconfirmed = FuturesUnordered::new();
+        let mut waiting_for_replicas = FuturesUnordered::new();
         let mut sent = SentBatches::new(&lock(&self.0));
         // The last poll has ended by letting the callers run.
         let mut has_yielded = false;
@@ -166,11 +166,11 @@ impl QueueCalls {
                     SentBatch::Unacknowledged(unacknowledged) => {
                         has_unacknowledged = true;
                         sent.on_unacknowledged(&unacknowledged, runtime.now());
-                        unconfirmed.push(unacknowledged.confirm(runtime, node));
+                        waiting_for_replicas.push(unacknowledged.confirm(runtime, node));
                     }
                 }
             }
-            while let Poll::Ready(Some(ended)) = unconfirmed.poll_next_unpin(cx) {
+            while let Poll::Ready(Some(ended)) = waiting_for_replicas.poll_next_unpin(cx) {
                 sent.ended.push_back(ended);
             }
 

@@ -7,10 +7,11 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::future::{join, join_all};
 use futures_util::stream::FuturesUnordered;
-use redlock_core::{CauseKind, Instant};
+use redlock_core::{CauseKind, Instant, Reply};
 
 use super::members::Members;
-use crate::redis::connect::Attempt;
+use crate::redis::codec::{Mark, PackedPipeline};
+use crate::redis::connect::{Attempt, call};
 use crate::redis::slot_rules::SlotMap;
 use crate::redis::socket::Connect;
 use crate::runtime::timeout;
@@ -89,13 +90,25 @@ impl<R: Connect> Query<'_, R> {
         reply.ok().map(|(_, map)| map)
     }
 
-    /// Returns whether a member replies, if only with a refusal.
+    /// Returns whether a member replies, if only with a refusal. One that runs a script or loads its
+    /// data does not count, because it cannot be promoted any more than a frozen one.
     async fn replies(&self, member: &Arc<str>) -> bool {
         let attempt = Attempt::until(self.deadline);
-        let reply = self.members.ask(self.runtime, member, &attempt);
+        let refusal = async {
+            let (connection, _) = self.members.ask(self.runtime, member, &attempt).await?;
 
-        match timeout::timeout_at(self.runtime, self.deadline, reply).await {
-            Some(Ok(_)) => true,
+            // `CLUSTER SLOTS` works during a load. The user of the manual may not send `PING`.
+            let mut read = PackedPipeline::default();
+            Mark::plain().pack_read(&mut read);
+            match call(&connection, read).await.as_deref() {
+                Ok([Reply::Error(error)]) => Err(error.to_cause()),
+                _ => Ok(()),
+            }
+        };
+
+        match timeout::timeout_at(self.runtime, self.deadline, refusal).await {
+            Some(Ok(())) => true,
+            Some(Err(cause)) if matches!(cause.code(), Some("BUSY" | "LOADING")) => false,
             Some(Err(cause)) => cause.kind() == CauseKind::Rejected || cause.code().is_some(),
             None => false,
         }

@@ -109,11 +109,15 @@ async fn add_cluster_replicas<R: Connect>(
     greeting: &mut Greeting,
 ) {
     let Greeting { server, took, .. } = greeting;
-    server.add_cluster_replicas(shared.endpoint.count_replicas());
+    let in_map = shared.endpoint.count_replicas();
+    server.add_cluster_replicas(in_map);
 
-    // The map leaves out a replica that has failed, so a backlog could be that of a backup.
+    // The map leaves out a replica that has failed or just joined. So it does not show whether a
+    // backlog is that of a backup, or a further follower a member.
+    let list = server.replication.as_ref();
+    let has_further_follower = list.is_some_and(|it| it.count_followers() > in_map);
     let is_shard = matches!(shared.endpoint, Endpoint::Cluster(..));
-    if is_shard && server.has_unexplained_backlog() {
+    if is_shard && (has_further_follower || server.has_unexplained_backlog()) {
         shared.input(|machine, now| machine.on_further_query(now, *took));
 
         let query = cmd("CLUSTER").arg("NODES").to_owned();

@@ -61,6 +61,38 @@ fn crash_with_the_key_of_an_earlier_holder_costs_no_lease() {
 }
 
 #[test]
+fn crash_before_an_early_extension_costs_no_lease() {
+    play_everywhere(async |world, server| {
+        let lease = lock(&world, 0).acquire().await.unwrap();
+        world.state().restart_empty(server, 50);
+
+        pause(300).await;
+        require_ok(&world, lease.extend(duration(30_000)).await);
+    });
+}
+
+#[test]
+fn crash_costs_no_lease_of_any_age() {
+    play_everywhere(async |world, server| {
+        let manager = manager(&world, 0);
+        let mut leases = Vec::new();
+        for number in 0..1_500 {
+            leases.push(
+                manager
+                    .lock(format!("{{a}}{number}"))
+                    .acquire()
+                    .await
+                    .unwrap(),
+            );
+        }
+
+        world.state().restart_empty(server, 50);
+        pause(2 * GUARD).await;
+        require(&world, "lost", leases.iter().all(Lease::is_valid));
+    });
+}
+
+#[test]
 fn new_process_is_no_second_holder_after_a_short_eviction() {
     play_everywhere(async |world, server| {
         world.state().limit_memory(Policy::VolatileLru);
@@ -311,6 +343,7 @@ fn calm_scenario(deployment: Deployment, choices: &mut Choices) -> Scenario {
         has_scripts: true,
         faulty_nodes: Vec::new(),
         command_faults: Vec::new(),
+        follower: None,
         ..choose(0, deployment, Workload::Locks, choices)
     };
 

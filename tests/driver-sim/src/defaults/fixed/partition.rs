@@ -10,6 +10,7 @@ use crate::defaults::Deployment;
 use crate::scenario::Scenario;
 use crate::world::cluster::partition::{self, Partition, Reach};
 use crate::world::cluster::{NODE_TIMEOUT, SECOND_REPLICA};
+use crate::world::follower::Follower;
 use crate::world::handle::{World, pause};
 use crate::world::queue::NAME;
 use crate::world::replica::REPLICATION_TIMEOUT;
@@ -31,6 +32,27 @@ fn primary_that_is_cut_off_and_drops_its_replica_releases_no_waiting_write() {
         (10_000, Reach::All),
     ];
     check_partition(false, &cases);
+}
+
+#[test]
+fn follower_that_is_no_member_confirms_for_no_replica_behind_a_partition() {
+    let cases = [false, true].map(|has_other_names| {
+        let case = Case {
+            has_second_replica: false,
+            replication_timeout: REPLICATION_TIMEOUT,
+            reach: Reach::Minority,
+        };
+        (case, has_other_names)
+    });
+    let scenario = |(case, _): (Case, bool), choices: &mut Choices| Scenario {
+        follower: Some(Follower::Standby),
+        ..case.scenario(choices)
+    };
+
+    play_cases(cases, scenario, async |world, (case, has_other_names)| {
+        world.state().clusters[0].has_other_names = has_other_names;
+        case.play(&world).await;
+    });
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -110,7 +110,7 @@ pub(super) async fn compare_health(world: &World, processes: &[Process], choices
         let mut state = world.state();
         let key = state.lock_in(state.replica_of(primary).keys(), &name);
         let is_replicated = key.is_some() || state.is_followed_by_second_member(primary);
-        let is_standby_unknown = state.scenario.follower == Some(Follower::Standby)
+        let is_standby_unknown = state.scenario.follower.is_some_and(Follower::has_port)
             && state.scenario.sentinels.is_none();
         let is_uncounted = state.scenario.follower.is_some() && !state.scenario.has_info;
 

@@ -135,6 +135,10 @@ impl State {
     /// Replies to a command as a member. Returns `None` if the server is to execute it as any other does.
     pub(super) fn execute_at_member(&mut self, link: usize, words: &[&str]) -> Option<String> {
         let server = self.links[link].server;
+        if self.now < self.servers[server].script_until && !matches!(words[0], "AUTH" | "HELLO") {
+            return Some("-BUSY Redis is busy running a script\r\n".to_owned());
+        }
+
         let replicas = match words {
             ["CLUSTER", "SLOTS"] => self.replicas_in_map(server),
             _ => Vec::new(),
@@ -208,6 +212,27 @@ impl State {
                 "-TRYAGAIN Multiple keys request during rehashing of slot\r\n".to_owned()
             }
         })
+    }
+
+    /// Returns the reply of a primary to `CLUSTER NODES`, with the members of its own shard.
+    pub(super) fn cluster_nodes(&self, primary: usize) -> String {
+        let line = |server: usize, role: &str| {
+            let (mut host, port) = address_of(server);
+            if self.clusters[server / MEMBERS].has_other_names {
+                "alias".clone_into(&mut host);
+            }
+            format!("{server} {host}:{port}@1 {role} 0 0 1 connected")
+        };
+
+        let replica = format!("slave {primary}");
+        let mut lines = vec![
+            line(primary, "myself,master -") + " 0",
+            line(primary ^ 1, &replica),
+        ];
+        if self.has_second_member() && self.shard_of(primary) == 0 {
+            lines.push(line(SECOND_REPLICA, &replica));
+        }
+        lines.join("\n") + "\n"
     }
 
     /// Returns the server that has the resources of a random run, on the first node.

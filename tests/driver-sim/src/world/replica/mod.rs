@@ -8,6 +8,7 @@ use redlock_core::{MemoryNode, Token};
 
 pub(super) use self::stream::{FIRST_OFFSET, Snapshot};
 pub(crate) use self::stream::{REPLICATION_TIMEOUT, Replica, ReplicaState};
+use super::follower::Follower;
 use super::link::{Event, SentCommand};
 use super::protocol::{Readable, Script};
 use super::queue::find_script;
@@ -55,6 +56,17 @@ impl State {
             let noticed_at = end + self.time_to_notice_replica();
             self.servers[shard].replica.make_optional_until(noticed_at);
             self.schedule(noticed_at - 1, Event::Synchronize(server));
+        }
+    }
+
+    /// Lets the frozen replica of a cluster reply to clients that it runs a script, or loads its data.
+    pub(crate) fn make_replica_busy(&mut self, primary: usize, is_loading: bool) {
+        let member = &mut self.servers[primary ^ 1];
+        let until = std::mem::take(&mut member.frozen_until);
+        if is_loading {
+            member.loading_until = until;
+        } else {
+            member.script_until = until;
         }
     }
 
@@ -305,7 +317,8 @@ impl State {
     fn confirmation_times(&self, link: usize) -> Vec<Millis> {
         let server = self.links[link].server;
         let mut times = Vec::new();
-        if self.listed_follower(server).is_some() {
+        let is_prompt = self.scenario.follower.is_some_and(Follower::is_prompt);
+        if is_prompt && self.listed_follower(server).is_some() {
             times.push(0);
         }
 

@@ -73,7 +73,7 @@ impl State {
                 .or(shared_silent_at),
             has_data,
         );
-        if self.scenario.follower != Some(Follower::Standby) {
+        if !self.scenario.follower.is_some_and(Follower::has_port) {
             return format!("*2\r\n{candidate}{spare}");
         }
 

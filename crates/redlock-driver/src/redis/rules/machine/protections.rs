@@ -173,8 +173,10 @@ impl<S> NodeMachine<S> {
         now: Instant,
         batch: BatchId,
         took: Duration,
-        reply: QueryReply,
+        mut reply: QueryReply,
     ) -> Findings {
+        self.protections
+            .mark_outsiders(now, &mut reply.server, &mut self.connections);
         let findings = self.watch_replicas(now, batch, took, &reply);
 
         let asked = (batch.generation, now.saturating_sub(took));

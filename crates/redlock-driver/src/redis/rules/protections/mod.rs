@@ -12,6 +12,7 @@
 //! | [`quarantine`] | whether the server has run for long enough to vote |
 //! | [`eviction`] | whether the server is evicting keys, and grants nothing |
 //! | [`failover`] | whether another primary may have taken the place of the server |
+//! | [`outsiders`] | which followers a cluster cannot promote |
 //! | [`role`] | what a replica is sent |
 //! | [`watches`] | which keys of held leases are read, and which leases hear of a loss |
 //! | [`review`] | which protections are in force |
@@ -21,6 +22,7 @@ mod eviction;
 pub(super) mod failover;
 mod identity;
 mod known_server;
+mod outsiders;
 mod quarantine;
 pub(super) mod replica_count;
 mod restart;
@@ -37,6 +39,7 @@ use self::eviction::EvictionWatch;
 use self::failover::{DialVerdict, EndedDial, FailoverDetection};
 use self::identity::{Found, ServerIdentity, may_be_replaced};
 use self::known_server::{KnownServer, Replicated};
+use self::outsiders::Outsiders;
 use self::replica_count::CountScope;
 use self::restart::{QUERY_INTERVAL, RestartState};
 use self::review::ProtectionReview;
@@ -62,6 +65,7 @@ pub(crate) struct NodeProtections<S> {
     /// `None` with `allow_eviction`.
     eviction: Option<EvictionWatch>,
     failover: FailoverDetection,
+    outsiders: Outsiders,
     review: ProtectionReview,
 
     watches: LeaseWatches<S>,
@@ -117,6 +121,7 @@ impl<S> NodeProtections<S> {
                 .refuses_eviction
                 .then(|| EvictionWatch::new(has_guard)),
             failover: FailoverDetection::default(),
+            outsiders: Outsiders::default(),
             review: ProtectionReview::new(settings),
             watches: LeaseWatches::new(),
         }
@@ -300,6 +305,9 @@ impl<S> NodeProtections<S> {
         if let Some(guard) = &mut self.quarantine {
             quarantine::on_greeting(guard, now, greeting, node);
         }
+        if let Some(list) = &greeting.server.replication {
+            self.outsiders.on_dial(list);
+        }
         self.review.on_run(&greeting.run, &greeting.server);
         if self.server.replicated() == Replicated::Unknown {
             let shared = node.health.protections();
@@ -325,6 +333,24 @@ impl<S> NodeProtections<S> {
         self.review.on_other_server(node);
         if let Some(eviction) = &mut self.eviction {
             eviction.forget_count();
+        }
+    }
+
+    /// Marks the followers in a reply that a cluster cannot promote, before any other part reads it.
+    #[inline]
+    pub(crate) fn mark_outsiders(
+        &mut self,
+        now: Instant,
+        server: &mut ServerState,
+        connections: &mut ConnectionSet<S>,
+    ) {
+        if self.topology == Topology::Cluster
+            && self.settings.follows_replicas
+            && let Some(list) = &mut server.replication
+            && self.outsiders.mark(now, list)
+            && let Some(connection) = connections.current_mut()
+        {
+            connection.plan_query(Topics::REPLICATION | Topics::MEMBERS);
         }
     }
 

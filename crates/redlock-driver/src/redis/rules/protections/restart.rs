@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use redlock_core::{
     Cause, CauseKind, ConnectStep, Instant, OtherHolders, Party, Problem, Reply, RestartGuard,
-    RunChange,
+    RunChange, Token,
 };
 
 use crate::redis::codec::{Mark, RunReply};
@@ -245,7 +245,7 @@ impl RestartState {
             return false;
         };
 
-        let is_first_try = details.arguments.iter().all(Vec::is_empty);
+        let is_first_try = details.arguments.iter().all(|it| it.len() < Token::LEN);
         let has_proof = self.guard.has_proof(now, is_marked);
         is_first_try && has_proof && self.guard.may_replace(now, others, details.first_expiry)
     }

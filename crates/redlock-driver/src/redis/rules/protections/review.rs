@@ -95,7 +95,7 @@ impl ProtectionReview {
         self.last_online.clear();
 
         if list.source == ListSource::Listed {
-            let replicas = list.online.iter().filter(|it| !it.is_backup());
+            let replicas = list.online.iter().filter(|it| !it.is_outsider);
             let addresses = replicas.map(|it| Arc::clone(&it.address));
             self.last_online.extend(addresses);
         }

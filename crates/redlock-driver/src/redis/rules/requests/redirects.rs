@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use redlock_core::{Instant, ServerError};
+use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Instant, Reply, ServerError};
 
-use crate::redis::rules::pipeline::Entry;
+use crate::redis::rules::pipeline::{EndedTry, Entry};
 use crate::redis::slot_rules::Redirect;
 use crate::request::Role;
 
@@ -40,6 +40,25 @@ pub(crate) fn reroute<S>(now: Instant, entry: &Entry<S>, error: &ServerError) ->
         // The error is not about a moving slot, or the request may neither follow nor pause.
         _ => None,
     }
+}
+
+/// Turns a redirect that there was no time to follow into a timeout. As an error of the server, it
+/// would come with the advice to use the URL of the cluster.
+pub(crate) fn explain_if_unfollowed<S>(ended: EndedTry<S>) -> EndedTry<S> {
+    let Ok(Reply::Error(error)) = ended.reply() else {
+        return ended;
+    };
+    if ErrorClass::of(error.code()) != ErrorClass::Redirect {
+        return ended;
+    }
+
+    let detail = format!(
+        "no time left to follow {} {}",
+        error.code(),
+        error.message()
+    );
+    let cause = Cause::described(CauseKind::Timeout, detail);
+    ended.replace(Fault::NotExecuted(cause))
 }
 
 /// Returns whether the error says that the slot is on its way to another primary.

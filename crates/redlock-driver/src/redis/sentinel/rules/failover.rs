@@ -32,7 +32,7 @@ pub(crate) enum ViewChange {
     /// The verdict is the same.
     None,
     /// The verdict is new, and open connections may stay in use.
-    SentinelVerdict,
+    Verdict,
     /// A failover has begun, or has happened between the views. No open connection may be used.
     Failover {
         /// The verdict names another primary.
@@ -82,7 +82,7 @@ impl FailoverState {
         if has_begun || has_moved || is_new_term {
             ViewChange::Failover { has_moved }
         } else if is_new_verdict {
-            ViewChange::SentinelVerdict
+            ViewChange::Verdict
         } else {
             ViewChange::None
         }
@@ -181,14 +181,14 @@ mod tests {
 
         for (verdict, term, expected) in [
             (SentinelVerdict::Undecided, 3, ViewChange::None),
-            (primary(1), 5, ViewChange::SentinelVerdict),
+            (primary(1), 5, ViewChange::Verdict),
             (primary(1), 5, ViewChange::None),
             (primary(1), 6, failover(false)),
-            (SentinelVerdict::NoSentinel, 6, ViewChange::SentinelVerdict),
+            (SentinelVerdict::NoSentinel, 6, ViewChange::Verdict),
             (primary(2), 6, failover(true)),
             (SentinelVerdict::Failover, 6, failover(false)),
             (SentinelVerdict::Failover, 6, ViewChange::None),
-            (primary(2), 6, ViewChange::SentinelVerdict),
+            (primary(2), 6, ViewChange::Verdict),
         ] {
             let view = view(verdict, term);
             assert_eq!(state.on_view(at(0), &view), expected, "{view:?}");
@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn node_that_forgets_its_views_compares_only_the_primary() {
         let moved = ViewChange::Failover { has_moved: true };
-        for (port, expected) in [(1, ViewChange::SentinelVerdict), (2, moved)] {
+        for (port, expected) in [(1, ViewChange::Verdict), (2, moved)] {
             let mut state = FailoverState::new();
             state.on_view(at(0), &view(primary(1), 5));
             assert_eq!(state.view().term, 5);

@@ -80,7 +80,7 @@ fn eviction_during_the_wait_fails_the_call_and_leaves_no_mark() {
     node.server.commands.clear();
 
     node.server.set("evicted_keys:6");
-    assert_eq!(wait(&mut node), 200);
+    assert_eq!(wait(&mut node), 100);
     assert_eq!(refusal(&mut node), FAILS);
     assert_eq!(node.server.take_count("leave mark"), 0);
 }

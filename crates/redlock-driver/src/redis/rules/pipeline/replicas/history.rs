@@ -14,7 +14,7 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::Instant;
+use redlock_core::{Instant, Ttl};
 
 use crate::redis::codec::{ListSource, MISSED_ACK, OnlineReplica, Replication};
 
@@ -33,6 +33,8 @@ pub(crate) struct ReplicaHistory {
     /// The offset in the first list behind that write. Its caller may have gone, so only this shows
     /// that it is confirmed.
     awaited_offset: Option<u64>,
+    /// When the lease of that write stops waiting. A later confirmation is of no use.
+    useless_at: Option<Instant>,
     /// When the last write was sent that the primary has executed.
     written_at: Instant,
 }
@@ -137,7 +139,7 @@ impl ReplicaHistory {
         }
 
         let mut missing = mem::take(&mut self.replicas);
-        for listed in list.online.iter().filter(|it| !it.is_backup()) {
+        for listed in list.online.iter().filter(|it| !it.is_outsider) {
             let known = missing.iter().position(|it| it.address == listed.address);
             let mut replica = match known {
                 Some(index) => missing.remove(index),
@@ -148,7 +150,11 @@ impl ReplicaHistory {
             self.replicas.push(replica);
         }
 
-        missing.retain(|it| !it.is_ruled_out && !list.syncing.contains(&it.address));
+        let is_listed = |it: &Replica| {
+            let mut outsiders = list.online.iter().map(|listed| &listed.address);
+            list.syncing.contains(&it.address) || outsiders.any(|address| *address == it.address)
+        };
+        missing.retain(|it| !it.is_ruled_out && !is_listed(it));
         if list.source == ListSource::PartlyCounted {
             self.replicas.append(&mut missing);
         } else if matches!(supervisor, Supervisor::Cluster(_)) {
@@ -169,11 +175,10 @@ impl ReplicaHistory {
         if self.waiting_since.is_some() {
             self.awaited_offset = self.awaited_offset.or(list.offset);
         }
+        let is_in_time = self.useless_at.is_none_or(|useless_at| at < useless_at);
+        let awaited = self.awaited_offset.filter(|_| is_in_time);
         let has_write = |it: &&&Replica| {
-            it.has_caught_up
-                || self
-                    .awaited_offset
-                    .is_some_and(|offset| it.offset() >= offset)
+            it.has_caught_up || awaited.is_some_and(|offset| it.offset() >= offset)
         };
 
         let candidates = self.candidates(supervisor);
@@ -253,8 +258,11 @@ impl ReplicaHistory {
     }
 
     /// Notes that a write which was sent at this time is executed, and waits.
-    pub(super) fn on_waiting(&mut self, written_at: Instant) {
-        self.waiting_since.get_or_insert(written_at);
+    pub(super) fn on_waiting(&mut self, written_at: Instant, ttl: Option<Ttl>) {
+        if self.waiting_since.is_none() {
+            self.useless_at = useless_at(written_at, ttl);
+            self.waiting_since = Some(written_at);
+        }
         self.written_at = self.written_at.max(written_at);
     }
 
@@ -553,6 +561,12 @@ impl Supervisor<'_> {
             Self::Unknown | Self::Sentinels(_) => 1,
         }
     }
+}
+
+/// Returns from when the confirmation of a write is of no use. An acquire waits for nine tenths of its
+/// validity, which is a little below its ttl.
+pub(super) fn useless_at(written_at: Instant, ttl: Option<Ttl>) -> Option<Instant> {
+    ttl.map(|ttl| written_at.saturating_add(ttl.as_duration() / 8 * 7))
 }
 
 /// For how long writes wait for a late replica. Sentinels take about as long to rule out a silent

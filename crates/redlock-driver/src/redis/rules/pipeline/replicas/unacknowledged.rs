@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use redlock_core::{Cause, CommandId, Fault, Instant};
 
+use super::history::useless_at;
 use super::watch::{Findings, ReplicaWatch};
 use crate::redis::rules::pipeline::entry::{EndedTry, Entry};
 use crate::request::{MAX_WAIT_FOR_REPLICAS, Request, RequestId};
@@ -130,18 +131,24 @@ impl<S> UnacknowledgedWrites<S> {
             let waited = now.saturating_since(write.written_at);
             let has_reached = write.offset.is_some_and(|offset| self.reached >= offset);
 
-            let is_held = hold.includes(&write.ended.entry().request);
+            let request = &write.ended.entry().request;
+            let is_held = hold.includes(request);
             let must_wait = is_held || watch.is_unacknowledged(write.batch);
 
             let failure = if has_reached || !must_wait {
-                watch.on_settled(waited);
+                // A replica that confirms each write too late must be ruled out in the end.
+                let is_useless =
+                    useless_at(write.written_at, request.ttl).is_some_and(|at| now >= at);
+                if !must_wait || !is_useless {
+                    watch.on_settled(waited);
+                }
                 None
             } else if findings.failure.is_some() {
                 findings.failure.clone()
             } else if waited >= MAX_WAIT_FOR_REPLICAS {
                 Some(watch.explain())
             } else {
-                watch.on_unacknowledged(write.written_at);
+                watch.on_unacknowledged(write.written_at, request.ttl);
                 break;
             };
             settled.extend(self.writes.pop_front().map(|it| it.end(now, failure)));

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{Cause, CauseKind, Instant, Problem, Reply};
+use redlock_core::{Cause, CauseKind, Instant, Problem, Reply, Ttl};
 
 use super::history::{Awaited, ContactQuery, ReplicaHistory, Supervisor};
 use super::recount::Recount;
@@ -34,6 +34,8 @@ pub(crate) struct ReplicaWatch {
     /// The addresses of the online replicas without which writes go on.
     left_out: Vec<Arc<str>>,
     recount: Recount,
+    /// How many `WAIT`s in a row have also waited for replicas that are no candidates.
+    waits_with_others: u8,
 }
 
 enum State {
@@ -87,6 +89,7 @@ impl ReplicaWatch {
             history: ReplicaHistory::default(),
             left_out: Vec::new(),
             recount: Recount::default(),
+            waits_with_others: 0,
         }
     }
 
@@ -290,8 +293,8 @@ impl ReplicaWatch {
     }
 
     /// Notes that a write which was sent at this time is unacknowledged.
-    pub(crate) fn on_unacknowledged(&mut self, written_at: Instant) {
-        self.history.on_waiting(written_at);
+    pub(crate) fn on_unacknowledged(&mut self, written_at: Instant, ttl: Option<Ttl>) {
+        self.history.on_waiting(written_at, ttl);
     }
 
     /// Notes that an unacknowledged write needs nothing more after this time.
@@ -381,14 +384,14 @@ impl ReplicaWatch {
         let others = list.online.len().saturating_sub(awaited.addresses.len());
         let needs_list = match supervisor {
             // Any replica may be promoted, also one that is ruled out and has just caught up.
-            Supervisor::Unknown => list.online.iter().any(OnlineReplica::is_backup),
+            Supervisor::Unknown => list.online.iter().any(|it| it.is_outsider),
             Supervisor::Cluster(_) => list.online.len() != awaited.needed || awaited.seem_silent,
             Supervisor::Sentinels(order) => others > 0 || !order.are_all_first(),
         };
         let quick_others = match &self.state {
             _ if !needs_list => 0,
             State::Confirming(candidates) if reply.wait.is_none() => candidates.quick_others,
-            _ => count.quick_others,
+            _ => self.others_of_next_wait(count.quick_others),
         };
 
         // A `WAIT` that has ended early has counted other replicas, and says nothing of a candidate.
@@ -412,6 +415,19 @@ impl ReplicaWatch {
             contact_query,
             event: self.review_left_out(is_confirmed, supervisor),
         }
+    }
+
+    /// Returns for how many other replicas the next `WAIT` waits, if the last one has counted so many.
+    ///
+    /// A `WAIT` that waits for a slow replica also counts it. So after some of them, one goes without.
+    const fn others_of_next_wait(&mut self, counted: usize) -> usize {
+        if counted > 0 && self.waits_with_others < MAX_WAITS_WITH_OTHERS {
+            self.waits_with_others += 1;
+            return counted;
+        }
+
+        self.waits_with_others = 0;
+        0
     }
 
     /// Stops waiting for replicas, until a later reply shows a candidate.
@@ -505,6 +521,8 @@ impl Findings {
         }
     }
 }
+
+const MAX_WAITS_WITH_OTHERS: u8 = 3;
 
 #[cfg(test)]
 #[path = "watch_tests.rs"]

@@ -38,6 +38,7 @@ impl PromotionOrder for Priorities {
 /// Makes a list from the address, the offset and the seconds of silence of each replica.
 fn list(replicas: &[(&str, u64, u64)]) -> Replication {
     let replica = |&(address, offset, silence): &(&str, u64, u64)| OnlineReplica {
+        is_outsider: address.ends_with(":0"),
         address: address.into(),
         offset,
         silence: Some(Duration::from_secs(silence)),
@@ -91,7 +92,7 @@ impl Connection {
             self.watch
                 .on_reply(at(millis), (self.batch, Duration::ZERO), &reply, supervisor);
         if !self.counts() {
-            self.watch.on_unacknowledged(at(millis));
+            self.watch.on_unacknowledged(at(millis), None);
         }
         findings
     }
@@ -312,6 +313,7 @@ fn replica_without_an_offset_is_ruled_out_only_if_sentinels_hear_it_and_the_prim
         let no_offsets = || Replication {
             offset: None,
             online: vec![OnlineReplica {
+                is_outsider: false,
                 address: address.into(),
                 offset: 0,
                 silence: None,
@@ -370,7 +372,7 @@ fn replica_without_an_offset_confirms_by_the_count_of_wait() {
 
         let batch = (connection.batch, Duration::ZERO);
         let findings = connection.watch.on_reply(at(millis), batch, &reply, PLAIN);
-        connection.watch.on_unacknowledged(at(millis));
+        connection.watch.on_unacknowledged(at(millis), None);
         (connection.counts(), findings.event)
     };
 
