@@ -134,7 +134,7 @@ fn holder_of_two_nodes_that_is_cut_off_from_one_learns_of_its_loss() {
         coverage: vec![Kept, OverlapNoticed],
         ..cut_off_from_one_of_two()
     };
-    verify(&setup, 3_300);
+    verify(&setup, 3_332);
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn holder_of_two_nodes_that_is_cut_off_through_two_restarts_learns_of_its_loss()
         coverage: vec![Kept, OverlapNoticed],
         ..cut_off_from_one_of_two()
     };
-    verify(&setup, 44_822);
+    verify(&setup, 45_050);
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn holder_of_three_nodes_that_is_cut_off_from_two_learns_of_its_loss() {
         coverage: vec![Kept, OverlapNoticed],
         ..Setup::new(3)
     };
-    verify(&setup, 58_981);
+    verify(&setup, 59_113);
 }
 
 #[test]

@@ -112,8 +112,8 @@ fn serial_crash_in_a_cluster_costs_no_lease_of_any_age() {
         let manager = connected_manager(&cluster.url()).await;
         let mut leases = Vec::new();
         let aging = async {
-            for number in 0.. {
-                let lock = manager.lock(resource(&number.to_string()));
+            loop {
+                let lock = manager.lock(resource(&leases.len().to_string()));
                 leases.push(lock.acquire().await.unwrap());
                 sleep(ms(5)).await;
             }
