@@ -20,10 +20,10 @@ use crate::options::{Group, Options};
 use crate::subject::{self, COMPARE_AND_DELETE, Kind, TOKEN};
 
 pub(crate) fn run(options: &Options) -> Result<(), Failure> {
-    if options.wants(Group::Cluster, CYCLES, false) {
+    if options.wants(Group::Cluster, CYCLES) {
         compare(&Cluster::start(), options.rounds())?;
     }
-    if options.wants(Group::Cluster, HOLDER_CHANGE, false) {
+    if options.wants(Group::Cluster, HOLDER_CHANGE) {
         println!("\n{}", holder_change::HEAD);
         holder_change::on_cluster(HOLDER_CHANGE, &Cluster::start())?;
     }

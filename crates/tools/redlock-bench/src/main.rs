@@ -8,10 +8,8 @@
 
 mod blocking;
 mod cluster;
-mod contention;
 mod core_program;
 mod cycles;
-mod everyday;
 mod failure;
 mod fencing;
 mod held;
@@ -19,16 +17,14 @@ mod holder_change;
 mod instructions;
 mod measure;
 mod options;
-mod overload;
 mod plots;
-mod several;
+mod semaphore;
 mod subject;
 mod waiting;
 mod workers;
 
 use blocking::Blocking;
 use clap::Parser as _;
-use contention::Contention;
 use cycles::workload::Workload;
 use failure::Failure;
 use fencing::Fencing;
@@ -44,8 +40,6 @@ fn main() -> Result<(), Failure> {
     match arguments.split_first() {
         Some((role, arguments)) if role == worker_process::ROLE => worker_process::main(arguments),
         Some((role, arguments)) if role == instructions::ROLE => instructions::main(arguments),
-        Some((role, arguments)) if role == waiting::relay::ROLE => waiting::relay::main(arguments),
-        Some((role, arguments)) if role == overload::ROLE => overload::main(arguments),
         _ => run(&Options::parse()),
     }
 }
@@ -63,17 +57,13 @@ fn run(options: &Options) -> Result<(), Failure> {
             Group::Cycles => cycles(options)?,
             Group::Connections => cycles::connections::run(options)?,
             Group::HolderChange => holder_changes(options)?,
-            Group::Contention => contentions(options)?,
             Group::Waiting => waiting::growth::run(options)?,
-            Group::Faults => waiting::faults::run(options)?,
-            Group::Several => several::run(options)?,
-            Group::Everyday => everyday::run(options)?,
-            Group::Overload => overload::run(options)?,
+            Group::Semaphore => semaphore::run(options)?,
             Group::Etcd => waiting::etcd::run(options)?,
             Group::Cluster => cluster::run(options)?,
             Group::Fencing => fencing(options)?,
             Group::Blocking => blocking(options)?,
-            Group::Core if options.wants(group, "rounds", false) => {
+            Group::Core if options.wants(group, "rounds") => {
                 println!("\n{}", core_program::HEAD);
                 core_program::measure()?;
             }
@@ -83,7 +73,7 @@ fn run(options: &Options) -> Result<(), Failure> {
     }
 
     // This comes last, because its subscriber cannot be removed.
-    if options.wants(Group::Cycles, Workload::IN_SPAN.name, false) {
+    if options.wants(Group::Cycles, Workload::IN_SPAN.name) {
         println!("\n{}", comparison::head());
         cycles::compare(&Workload::IN_SPAN, &servers(1)?, options.rounds())?;
     }
@@ -91,7 +81,7 @@ fn run(options: &Options) -> Result<(), Failure> {
 }
 
 fn cycles(options: &Options) -> Result<(), Failure> {
-    let wanted = |workload: &Workload| options.wants(Group::Cycles, workload.name, false);
+    let wanted = |workload: &Workload| options.wants(Group::Cycles, workload.name);
     let rounds = options.rounds();
     let mut head = Head::new(comparison::head());
     let mut rows = Vec::new();
@@ -109,7 +99,7 @@ fn cycles(options: &Options) -> Result<(), Failure> {
 }
 
 fn held_leases(options: &Options) -> Result<(), Failure> {
-    if options.wants(Group::Held, held::NAME, true) {
+    if options.wants(Group::Held, held::NAME) {
         println!("\n{}", held::HEAD);
         let [server] = &servers(1)?[..] else {
             return Err("one node".into());
@@ -117,14 +107,9 @@ fn held_leases(options: &Options) -> Result<(), Failure> {
         held::run(server)?;
     }
 
-    if options.wants(Group::Held, held::restart::NAME, true) {
+    if options.wants(Group::Held, held::restart::NAME) {
         println!("\n{}", held::restart::HEAD);
         held::restart::run()?;
-    }
-
-    if options.wants(Group::Held, held::crash::NAME, true) {
-        println!("\n{}", held::crash::HEAD);
-        held::crash::run()?;
     }
     Ok(())
 }
@@ -132,18 +117,7 @@ fn held_leases(options: &Options) -> Result<(), Failure> {
 fn holder_changes(options: &Options) -> Result<(), Failure> {
     let mut head = Head::new(holder_change::HEAD.to_owned());
     for workload in HolderChange::ALL {
-        if options.wants(Group::HolderChange, workload.name, false) {
-            head.print();
-            workload.run(&servers(workload.nodes)?)?;
-        }
-    }
-    Ok(())
-}
-
-fn contentions(options: &Options) -> Result<(), Failure> {
-    let mut head = Head::new(contention::HEAD.to_owned());
-    for workload in Contention::ALL {
-        if options.wants(Group::Contention, workload.name, workload.long) {
+        if options.wants(Group::HolderChange, workload.name) {
             head.print();
             workload.run(&servers(workload.nodes)?)?;
         }
@@ -154,16 +128,9 @@ fn contentions(options: &Options) -> Result<(), Failure> {
 fn fencing(options: &Options) -> Result<(), Failure> {
     let mut head = Head::new(fencing::HEAD.to_owned());
     for workload in Fencing::ALL {
-        if options.wants(Group::Fencing, workload.name, false) {
+        if options.wants(Group::Fencing, workload.name) {
             head.print();
             workload.run(&servers(workload.nodes)?)?;
-        }
-    }
-    let mut head = Head::new(fencing::shared::HEAD.to_owned());
-    for workload in fencing::shared::ALL {
-        if options.wants(Group::Fencing, workload.name, false) {
-            head.print();
-            workload.run()?;
         }
     }
     Ok(())
@@ -172,7 +139,7 @@ fn fencing(options: &Options) -> Result<(), Failure> {
 fn blocking(options: &Options) -> Result<(), Failure> {
     let mut head = Head::new(blocking::head());
     for workload in Blocking::ALL {
-        if options.wants(Group::Blocking, workload.name, false) {
+        if options.wants(Group::Blocking, workload.name) {
             head.print();
             workload.run(&servers(workload.nodes)?, options.rounds())?;
         }

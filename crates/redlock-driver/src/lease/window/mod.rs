@@ -5,9 +5,6 @@
 //! enters for all nodes at once, so that these do not each refuse other callers. Renewals and
 //! releases do not wait. Reads of a holder have windows of their own, because they may be much
 //! quicker.
-//!
-//! `cargo xtask bench --only overload` measures the gain. To turn the window off, remove the call of
-//! `require_admission`.
 
 mod read_slot;
 mod rules;

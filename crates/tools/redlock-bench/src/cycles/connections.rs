@@ -36,7 +36,7 @@ enum Third {
 pub(crate) fn run(options: &Options) -> Result<(), Failure> {
     let mut head = Some(comparison::head());
     let mut wants = |name| {
-        let wanted = options.wants(Group::Connections, name, false);
+        let wanted = options.wants(Group::Connections, name);
         if let Some(head) = head.take_if(|_| wanted) {
             println!("\nthe floor waits for no replica, unless a row says so\n{head}");
         }

@@ -1,7 +1,5 @@
 //! Measures what fencing tokens cost on several nodes, and how often the nodes give different numbers.
 
-pub(crate) mod shared;
-
 use std::time::{Duration, Instant};
 
 use redlock_tests::harness::{Relay, Server};

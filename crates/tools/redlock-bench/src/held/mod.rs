@@ -1,6 +1,5 @@
 //! Measures many leases that are held and renewed.
 
-pub(crate) mod crash;
 mod renewals;
 pub(crate) mod restart;
 

@@ -4,7 +4,6 @@ pub(crate) mod command_count;
 pub(crate) mod comparison;
 pub(crate) mod cpu_latency;
 pub(crate) mod cpu_time;
-pub(crate) mod delay;
 pub(crate) mod figures;
 pub(crate) mod memory;
 pub(crate) mod monotonic;

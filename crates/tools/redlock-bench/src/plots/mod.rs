@@ -1,7 +1,4 @@
 //! Plots of the results, such as that in `docs/internals/benchmarks.md`.
 
 pub(crate) mod cycles;
-pub(crate) mod fleet;
-pub(crate) mod overload;
 pub(crate) mod svg;
-pub(crate) mod waiting;

@@ -43,25 +43,6 @@ pub(super) fn text(svg: &mut String, (x, y): (f64, f64), anchor: &str, text: &st
     )
 }
 
-/// Draws the line of a subject, with a dot at each corner.
-pub(super) fn line(svg: &mut String, kind: Kind, corners: &[(f64, f64)]) -> fmt::Result {
-    let colour = colour(kind);
-    let mut points = String::new();
-    for (x, y) in corners {
-        write!(points, "{x:.0},{y:.0} ")?;
-        writeln!(
-            svg,
-            "<circle cx='{x:.0}' cy='{y:.0}' r='3.5' fill='{colour}'/>"
-        )?;
-    }
-
-    writeln!(
-        svg,
-        "<polyline points='{}' fill='none' stroke='{colour}' stroke-width='2'/>",
-        points.trim()
-    )
-}
-
 pub(super) const fn colour(kind: Kind) -> &'static str {
     match kind {
         Kind::Baseline => "#999999",

@@ -31,7 +31,7 @@ struct Sum {
 }
 
 pub(crate) fn run(options: &Options) -> Result<(), Failure> {
-    if !options.wants(Group::Etcd, "etcd", false) {
+    if !options.wants(Group::Etcd, "etcd") {
         return Ok(());
     }
     let etcd = EtcdCluster::start(1);

@@ -1,15 +1,12 @@
 //! Measures clients that wait for one resource, each with connections of its own, as separate processes have.
 
 pub(crate) mod etcd;
-pub(crate) mod faults;
 pub(crate) mod growth;
-pub(crate) mod relay;
 
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
-use self::relay::Zones;
 use crate::failure::Failure;
 use crate::measure::open_files;
 use crate::subject::Kind;
@@ -24,8 +21,8 @@ fn resource(kind: Kind) -> String {
 }
 
 /// Connects clients, a few at a time.
-async fn connect(kind: Kind, zones: &Zones, clients: usize) -> Result<Vec<Worker>, Failure> {
-    let connect = async |id| Worker::connect(kind, &zones.urls(id), &resource(kind), id).await;
+async fn connect(kind: Kind, urls: &[String], clients: usize) -> Result<Vec<Worker>, Failure> {
+    let connect = async |id| Worker::connect(kind, urls, &resource(kind), id).await;
     stream::iter(0..clients)
         .map(connect)
         .buffered(32)
@@ -33,7 +30,7 @@ async fn connect(kind: Kind, zones: &Zones, clients: usize) -> Result<Vec<Worker
         .await
 }
 
-/// Raises the limit of open files to two connections from each client to each node. Call it before relays start.
+/// Raises the limit of open files to two connections from each client to each node.
 fn allow_connections(clients: usize, nodes: usize) -> Result<(), Failure> {
     open_files::allow(2 * clients * (nodes + 1) + 256)
 }

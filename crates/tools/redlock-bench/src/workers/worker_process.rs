@@ -9,8 +9,6 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use redlock_tokio::Lease;
 use tokio::io::AsyncBufReadExt as _;
 
@@ -65,10 +63,6 @@ impl WorkerProcess {
             .strip_prefix(name)
             .ok_or_else(|| format!("expected {name:?}, got {line:?}"))?;
         monotonic::parse(nanos)
-    }
-
-    pub(crate) fn signal(&self, signal: Signal) -> Result<(), Failure> {
-        Ok(kill(Pid::from_raw(self.child.id().try_into()?), signal)?)
     }
 }
 

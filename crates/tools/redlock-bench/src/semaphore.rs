@@ -38,10 +38,10 @@ struct Outcome {
     commands_per_lease: f64,
 }
 
-pub(super) fn run(options: &Options) -> Result<(), Failure> {
+pub(crate) fn run(options: &Options) -> Result<(), Failure> {
     for workload in Workload::ALL {
         let name = workload.name();
-        if !options.wants(Group::Several, &name, false) {
+        if !options.wants(Group::Semaphore, &name) {
             continue;
         }
 
