@@ -158,6 +158,6 @@ mod tests {
     #[test]
     fn tests_that_could_not_run_are_returned() {
         let not_run = run("echo a::one >> $REDLOCK_SKIPPED_FILE").unwrap();
-        assert_eq!(not_run.entries(), ["a::one"]);
+        assert_eq!(not_run, NotRun::from_lines("a::one"));
     }
 }

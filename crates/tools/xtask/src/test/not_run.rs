@@ -19,11 +19,6 @@ impl NotRun {
     pub(super) fn add(&mut self, other: Self) {
         self.0.extend(other.0);
     }
-
-    /// Returns the entries, sorted and without duplicates.
-    pub(super) fn entries(&self) -> Vec<&str> {
-        self.0.iter().map(String::as_str).collect()
-    }
 }
 
 impl Display for NotRun {
@@ -57,6 +52,6 @@ mod tests {
     fn names_are_sorted_without_duplicates() {
         let mut not_run = NotRun::from_lines("b::two\nb::two\n");
         not_run.add(NotRun::from_lines("a::one\nb::two\n"));
-        assert_eq!(not_run.entries(), ["a::one", "b::two"]);
+        assert_eq!(not_run, NotRun::from_lines("a::one\nb::two"));
     }
 }

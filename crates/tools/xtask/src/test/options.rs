@@ -9,8 +9,6 @@ pub(crate) struct Options {
     pub(crate) long: bool,
     /// The long jobs to run. If there is none, all run.
     pub(crate) jobs: Vec<&'static str>,
-    /// Prints which long jobs have passed, and runs none.
-    pub(crate) summary: bool,
     /// Runs only steps that take seconds and need no server.
     pub(crate) quick: bool,
     /// Runs only the tests that depend on the server, on each of these servers.
@@ -29,7 +27,6 @@ impl Options {
                     let names = words.next().ok_or("--servers needs names, or all")?;
                     options.servers = Some(servers::select(names)?);
                 }
-                "--summary" => options.summary = true,
                 names if options.long && !names.starts_with('-') => {
                     for name in names.split(',') {
                         options.jobs.push(long::find(name)?.name);
@@ -40,11 +37,6 @@ impl Options {
         }
         if options.quick && (options.long || options.servers.is_some()) {
             return Err("--quick goes with no other option".to_owned());
-        }
-        if options.summary
-            && (!options.long || !options.jobs.is_empty() || options.servers.is_some())
-        {
-            return Err("--summary goes with --long alone".to_owned());
         }
         if options.servers.is_some() && !options.jobs.is_empty() {
             return Err("--servers goes with no name of a job".to_owned());
@@ -70,13 +62,7 @@ mod tests {
                 .unwrap_err()
                 .starts_with("no such job: modle; there are ")
         );
-        assert!(Options::parse(&["--long", "--summary"]).unwrap().summary);
-        for line in [
-            "model",
-            "--summary",
-            "--long model --summary",
-            "--long model --servers all",
-        ] {
+        for line in ["model", "--long model --servers all"] {
             assert!(
                 Options::parse(&Vec::from_iter(line.split(' '))).is_err(),
                 "{line}"
