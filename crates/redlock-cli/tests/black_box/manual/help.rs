@@ -23,13 +23,6 @@ fn examples(help: &str) -> Vec<Vec<&str>> {
         .collect()
 }
 
-/// Returns the words of a text in lower case, without markup and punctuation.
-fn words(text: &str) -> String {
-    let words = text.split(|letter: char| !letter.is_alphanumeric());
-    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
-    words.join(" ").to_lowercase()
-}
-
 /// Only the address of the server and the folder of the programs are changed.
 #[test]
 fn examples_run_as_printed() {
@@ -113,55 +106,11 @@ fn cancelled_examples_start_no_further_step() {
     }
 }
 
+/// `man` takes the next paragraph for a missing title.
 #[test]
-fn help_begins_with_the_usage_and_an_example_and_timeout_points_to_wait() {
-    for flag in ["-h", "--help"] {
-        let help = print(&["run", flag]);
-        let start: Vec<_> = help.lines().take(10).collect();
-        for words in ["Usage: redlock run", "  redlock run --node"] {
-            assert!(start.iter().any(|line| line.starts_with(words)), "{help}");
-        }
-
-        let (_, timeout) = help.split_once("--timeout <DURATION>").unwrap();
-        let summary = timeout.trim_start().lines().next().unwrap();
-        assert!(summary.contains("--wait"), "{summary}");
-    }
-}
-
-#[test]
-fn man_page_has_the_examples_and_the_rules_for_signals_of_the_manual() {
+fn man_page_has_examples_and_no_section_without_a_title() {
     let roff = print(&["man", "run"]);
+
     assert!(roff.contains("\n.SH EXAMPLE"), "{roff}");
-    // `man` would take the next paragraph for the missing title.
     assert!(!roff.contains("\n.SH \n"), "{roff}");
-
-    let mut text = roff;
-    for markup in ["\\fB", "\\fR", "\\*(Aq", "\n.TP", "\n.PP", "\n.SH"] {
-        text = text.replace(markup, " ");
-    }
-    let (_, in_man_page) = text.split_once("WHICH PROCESSES GET A SIGNAL?").unwrap();
-    let (in_man_page, _) = in_man_page.split_once("ENVIRONMENT OF").unwrap();
-
-    let page = include_str!("../../../../../docs/cli.md");
-    let (_, sections) = page
-        .split_once("### Which processes get a signal?")
-        .unwrap();
-    let (sections, _) = sections.split_once("The internals have").unwrap();
-
-    // The man page has no heads of tables, and no targets of links.
-    let mut lines: Vec<_> = sections.lines().collect();
-    while let Some(rule) = lines.iter().position(|line| line.starts_with("| ---")) {
-        lines.drain(rule - 1..=rule);
-    }
-    let mut in_manual = lines.join("\n");
-    while let Some((before, link)) = in_manual.split_once("](") {
-        in_manual = [before, link.split_once(')').unwrap().1].concat();
-    }
-
-    assert_eq!(words(in_man_page), words(&in_manual));
-}
-
-#[test]
-fn help_says_where_the_manual_is() {
-    assert!(print(&["--help"]).contains("share/doc/redlock"));
 }

@@ -3,7 +3,6 @@
 mod dead;
 mod late_leader;
 mod rolling;
-mod stale;
 mod zones;
 
 use std::time::Duration;

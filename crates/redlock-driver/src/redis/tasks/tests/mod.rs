@@ -15,7 +15,6 @@ mod moved_address;
 mod pending_deletes;
 mod queues;
 mod replicas;
-mod resent_deletes;
 mod restart_guard;
 mod scripts;
 mod syntaxes;

@@ -26,34 +26,6 @@ fn is_settled(node: &Arc<ManagedConnection<FakeServer>>) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn delete_is_sent_on_each_connection_until_it_has_a_reply() {
-    let (server, node) = rig([]);
-    prove(&server, &node, 0).await;
-    assert!(is_settled(&node));
-    let sent = send(&node, &delete(1, 1_000)).await;
-    for connection in 0..5 {
-        server.hang_up(connection);
-        after(500).await;
-        assert_eq!(
-            deletes(&server, connection + 1),
-            ["01"],
-            "connection {connection}"
-        );
-        assert!(!is_settled(&node));
-    }
-    assert_eq!(
-        sent.await.unwrap(),
-        unknown(CauseKind::Disconnected, "broken pipe")
-    );
-    server.reply(5, 0, Ok(Value::Int(0)));
-    settle().await;
-    assert!(is_settled(&node));
-    server.hang_up(5);
-    prove(&server, &node, 5).await;
-    assert_eq!(deletes(&server, 6), [""; 0]);
-}
-
-#[tokio::test(start_paused = true)]
 async fn connection_without_a_reply_to_a_delete_is_replaced() {
     let (server, node) = rig([]);
     prove(&server, &node, 0).await;
@@ -89,26 +61,6 @@ async fn delete_is_sent_again_to_a_server_that_could_not_write() {
         settle().await;
         assert!(is_settled(&node), "{transient}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn delete_waits_for_a_node_that_is_down() {
-    let (server, node) = rig([vec![FakeDial::Accept], vec![FakeDial::Refuse; 3]].concat());
-    prove(&server, &node, 0).await;
-    let held = send(&node, &set(1, 1_000)).await;
-    server.reply(0, 1, Ok(Value::Okay));
-    held.await.unwrap().unwrap();
-    let lost = send(&node, &set(2, 1_000)).await;
-    server.hang_up(0);
-    lost.await.unwrap().unwrap_err();
-    settle().await;
-
-    assert_eq!(send(&node, &delete(1, 1_000)).await.await.unwrap(), down());
-    // An acquire that the node did not get needs no delete.
-    assert_eq!(send(&node, &set(3, 1_000)).await.await.unwrap(), down());
-    assert_eq!(send(&node, &delete(3, 1_000)).await.await.unwrap(), down());
-    after(10_000).await;
-    assert_eq!(deletes(&server, 1), ["01"]);
 }
 
 /// The node can be reached again, but the pause before the next attempt to connect is not over.

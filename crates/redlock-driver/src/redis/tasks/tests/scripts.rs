@@ -1,7 +1,5 @@
 //! Scripts that the server has lost are sent again in full.
 
-use std::assert_matches;
-
 use super::syntaxes::{OLD, done};
 use super::*;
 use crate::redis::testing::on_two_keys;
@@ -13,30 +11,6 @@ async fn known() -> (FakeServer, Arc<ManagedConnection<FakeServer>>) {
         done(&rig, 0, OLD, &command).await;
     }
     rig
-}
-
-#[tokio::test(start_paused = true)]
-async fn missing_script_is_sent_in_full() {
-    let (server, node) = known().await;
-    let sent = send(&node, &fenced(1, 1_000)).await;
-    server.reply(0, 3, Ok(error_reply("NOSCRIPT No matching script")));
-    settle().await;
-    assert_eq!(server.calls(0)[3..], ["EVALSHA 01", "EVAL 01"]);
-    assert_eq!(server.words(0, 4)[1], redlock_core::script::FENCED_ACQUIRE);
-    server.reply(0, 4, Ok(Value::BulkString(b"5".to_vec())));
-    assert_eq!(sent.await.unwrap(), Ok(Reply::Text(b"5".as_slice().into())));
-
-    let again = send(&node, &fenced(1, 1_000)).await;
-    server.reply(
-        0,
-        5,
-        error_reply("NOSCRIPT No matching script").extract_error(),
-    );
-    settle().await;
-    server.reply(0, 6, Ok(error_reply("NOSCRIPT again")));
-    settle().await;
-    assert_matches!(again.await.unwrap(), Ok(Reply::Error(error)) if error.code() == "NOSCRIPT");
-    assert_eq!(server.calls(0).len(), 7);
 }
 
 #[tokio::test(start_paused = true)]

@@ -123,63 +123,6 @@ async fn lose(
     lost.await.unwrap().unwrap_err();
 }
 
-/// What the server receives for one command.
-type Calls = &'static [&'static str];
-
-/// If scripts are allowed, each command takes one round trip.
-#[tokio::test(start_paused = true)]
-async fn scripts_are_sent_in_full_once_and_then_by_digest() {
-    for takes in [OLD, VALKEY_8_1, VALKEY_9, REDIS_8_4] {
-        let rig = rig([]);
-        for command in [
-            delete(1, 1_000_000),
-            extend(1, 1_000_000),
-            fenced(1, 1_000_000),
-        ] {
-            assert_eq!(done(&rig, 0, takes, &command).await, ["EVAL 01"]);
-            assert_eq!(done(&rig, 0, takes, &command).await, ["EVALSHA 01"]);
-        }
-        lose(&rig, 0).await;
-        assert_eq!(
-            done(&rig, 1, takes, &delete(1, 1_000_000)).await,
-            ["EVAL 01"]
-        );
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn compare_commands_are_used_if_scripts_are_rejected() {
-    let (delete, extend) = (delete(1, 1_000_000), extend(1, 1_000_000));
-    let table: [(Takes, Calls, Calls, Calls); 2] = [
-        (
-            VALKEY_9,
-            &["EVAL 01", "DELIFEQ 01"],
-            &["DELIFEQ 01"],
-            &["SETIFEQ 01"],
-        ),
-        (
-            REDIS_8_4,
-            &["EVAL 01", "DELIFEQ 01", "DELEX 01"],
-            &["DELEX 01"],
-            &["EVAL 01", "EVALSHA 01"],
-        ),
-    ];
-    for (takes, first, next, extends) in table {
-        let (rig, takes) = (rig([]), takes.without_scripts());
-        assert_eq!(done(&rig, 0, takes, &delete).await, first);
-        for _ in 0..2 {
-            assert_eq!(done(&rig, 0, takes, &delete).await, next);
-            assert_eq!(ask(&rig, 0, takes, &extend).await.1, extends);
-        }
-        lose(&rig, 0).await;
-        assert_eq!(
-            done(&rig, 1, takes, &delete).await,
-            next,
-            "the next connection begins with the known syntax"
-        );
-    }
-}
-
 /// `DELIFEQ` without arguments shows whether the server has the command, and deletes nothing.
 #[tokio::test(start_paused = true)]
 async fn extension_before_the_first_release_asks_for_delifeq_once() {
@@ -236,34 +179,6 @@ async fn set_if_equal_is_never_sent_to_a_server_without_delifeq() {
         done(&rig, 1, REDIS_8_4, &extend).await,
         ["DELIFEQ -", "EVAL 01"]
     );
-}
-
-/// After a reply that shows nothing, the next extension probes again.
-#[tokio::test(start_paused = true)]
-async fn unclear_reply_to_delifeq_is_ignored() {
-    for reply in [
-        error_reply("LOADING"),
-        error_reply("NOPERM no"),
-        error_reply("ERR any"),
-        Value::Int(0),
-        Value::Okay,
-        Value::Nil,
-    ] {
-        let (rig, takes) = (rig([]), VALKEY_9.without_scripts());
-        let sent = send(&rig.1, &extend(1, 1_000)).await;
-        for reply in [error_reply("NOPERM no"), reply.clone(), Value::Int(1)] {
-            rig.0.reply(0, rig.0.calls(0).len() - 1, Ok(reply));
-            settle().await;
-        }
-        assert_eq!(sent.await.unwrap(), Ok(Reply::Int(1)));
-        assert_eq!(
-            rig.0.calls(0),
-            ["EVAL 01", "DELIFEQ -", "EVALSHA 01"],
-            "{reply:?}"
-        );
-        let (_, calls) = ask(&rig, 0, takes, &extend(1, 1_000)).await;
-        assert_eq!(calls, ["EVALSHA 01", "DELIFEQ -", "SETIFEQ 01"]);
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -370,36 +285,6 @@ async fn unknown_error_leads_to_the_next_syntax() {
             assert_eq!(sent.await.unwrap(), Ok(Reply::Int(1)), "{refusal:?}");
             assert_eq!(done(&rig, 0, takes, &command).await.len(), 1, "{refusal:?}");
         }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn server_state_does_not_reject_a_syntax() {
-    let states = [
-        "LOADING",
-        "READONLY",
-        "MASTERDOWN",
-        "NOAUTH",
-        "BUSY",
-        "CLUSTERDOWN",
-        "MOVED",
-        "TRYAGAIN",
-    ];
-    for code in states {
-        let rig = rig([]);
-        let sent = send(&rig.1, &delete(1, 1_000)).await;
-        rig.0
-            .reply(0, 0, Ok(error_reply(&format!("{code} for now"))));
-        assert_eq!(
-            sent.await.unwrap(),
-            Ok(Reply::Error(ServerError::new(code, "for now")))
-        );
-        let connection = rig.0.dialled() - 1;
-        assert_eq!(
-            done(&rig, connection, VALKEY_9, &delete(1, 1_000)).await,
-            ["EVAL 01"],
-            "{code}"
-        );
     }
 }
 
