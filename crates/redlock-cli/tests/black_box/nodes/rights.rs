@@ -1,6 +1,7 @@
 //! Tests with the rights that the documentation names.
 
 use redlock_tests::harness::{Capabilities, Server, may_own_servers, report_not_run};
+use redlock_tokio::{Config, Manager};
 
 use crate::support::{Finished, find_and_end_a_stuck_job, ms, run_script, subcommand};
 
@@ -42,6 +43,39 @@ fn documented_rights_are_sufficient_and_missing_ones_are_named() {
     call(&["status", "--resource", "lock:held"]).assert(0, "locked by aaaaaaaa…");
     let quiet = call(&["run", "--resource", "lock:held", "--", "true"]);
     assert_eq!((quiet.code, quiet.stderr.as_str()), (75, ""));
+}
+
+#[tokio::test]
+async fn release_needs_no_script_if_the_user_may_delete_without_one_on_each_server() {
+    if !may_own_servers() {
+        return;
+    }
+    let line = redlock_tests::manual::user_line("locker");
+    let server = Server::builder().direct().config(&line).start();
+    let capabilities = Capabilities::detect(&server);
+    let has_native_delete = capabilities.delex || capabilities.delifeq;
+
+    for (login, is_native) in [("locker:PASSWORD@", false), ("", has_native_delete)] {
+        let admin = &mut server.connection();
+        redis::cmd("CONFIG").arg("RESETSTAT").exec(admin).unwrap();
+
+        let url = format!("redis://{login}{}", server.address());
+        let config = Config::builder().operation_timeout(ms(5_000));
+        let manager = Manager::single(url, config.build().unwrap()).unwrap();
+        for _ in 0..5 {
+            let lease = manager.lock("lock:a").acquire().await.unwrap();
+            lease.release().await.unwrap();
+            assert_eq!(server.get("lock:a"), None);
+        }
+
+        let stats: String = redis::cmd("INFO").arg("commandstats").query(admin).unwrap();
+        let native_calls = ["cmdstat_delex:calls=3,", "cmdstat_delifeq:calls=3,"];
+        let has_native_calls = native_calls.iter().any(|calls| stats.contains(calls));
+        assert_eq!(has_native_calls, is_native, "{login}: {stats}");
+
+        let refusals: Vec<redis::Value> = redis::cmd("ACL").arg("LOG").query(admin).unwrap();
+        assert_eq!(refusals, []);
+    }
 }
 
 #[test]

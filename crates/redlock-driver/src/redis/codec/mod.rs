@@ -6,6 +6,7 @@ mod error;
 mod greeting;
 mod info;
 mod mark;
+mod native_delete;
 mod negotiation;
 mod packed;
 mod rejection;
@@ -30,6 +31,6 @@ pub(super) use self::rejection::is_transient;
 pub(crate) use self::replication_ids::ReplicationIds;
 pub(crate) use self::reply::from_value as reply;
 pub(crate) use self::server_state::{
-    ListSource, MISSED_ACK, Memory, OnlineReplica, Replication, ServerState, Support,
+    ListSource, MISSED_ACK, Memory, OnlineReplica, Replication, Run, ServerState, Support,
 };
 pub(super) use self::syntax::Capabilities;

@@ -12,6 +12,7 @@ use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Reply, ServerError};
 
 use super::encode::{encode, encode_joined};
 use super::info::{monitored, sentinel_cause};
+use super::native_delete::NativeDelete;
 use super::packed::PackedPipeline;
 use super::rejection::{Rejection, is_about_key};
 use super::reply;
@@ -44,6 +45,8 @@ struct Rejected {
 enum NegotiationStep {
     /// Send the command in this syntax.
     Send(Syntax),
+    /// Send a release as the script that also checks the permission for this syntax.
+    CheckNativeDelete(Syntax),
     /// Ask whether the server has `DELIFEQ`, and so survives [`Syntax::SetIfEq`].
     AskDelIfEq,
     /// Before an acquire, send the delete of its token in this syntax: it shows whether the lease
@@ -73,7 +76,9 @@ impl SyntaxNegotiation {
             rejected: None,
         };
 
-        if *request.description != SET {
+        if let Some(syntax) = capabilities.native_delete_to_check(request.description) {
+            negotiation.step = NegotiationStep::CheckNativeDelete(syntax);
+        } else if *request.description != SET {
             negotiation.advance(capabilities, request);
         } else if capabilities.can_release() {
             negotiation.step = NegotiationStep::Send(Syntax::SetNx);
@@ -127,6 +132,9 @@ impl SyntaxNegotiation {
     pub(crate) fn pack(&self, request: &Request, out: &mut PackedPipeline) {
         match self.step {
             NegotiationStep::Send(syntax) => encode(request, syntax, out),
+            NegotiationStep::CheckNativeDelete(syntax) => {
+                NativeDelete::pack_check(syntax, request, out);
+            }
             NegotiationStep::AskDelIfEq => out.push([b"DELIFEQ"], 0),
             NegotiationStep::Role => out.push([b"ROLE"], 0),
             NegotiationStep::DeleteFirst(syntax) => encode(&request.to_delete(), syntax, out),
@@ -161,6 +169,10 @@ impl SyntaxNegotiation {
             NegotiationStep::Send(syntax) | NegotiationStep::DeleteFirst(syntax) => {
                 self.on_command_reply(capabilities, request, syntax, may_resend, reply)
             }
+            NegotiationStep::CheckNativeDelete(syntax) => {
+                capabilities.set_native_delete(NativeDelete::from_check(syntax, &mut reply));
+                self.on_command_reply(capabilities, request, Syntax::Eval, may_resend, reply)
+            }
             NegotiationStep::AskDelIfEq => self.on_delifeq_reply(capabilities, request, reply),
             NegotiationStep::Role => self.on_role_reply(request, reply),
         }
@@ -173,7 +185,7 @@ impl SyntaxNegotiation {
                 let follows_acquire = matches!(request.role, Role::Extend | Role::Release);
                 follows_acquire && !request.description.is_of_queue()
             }
-            NegotiationStep::DeleteFirst(_) => true,
+            NegotiationStep::DeleteFirst(_) | NegotiationStep::CheckNativeDelete(_) => true,
             NegotiationStep::AskDelIfEq | NegotiationStep::Role => false,
         }
     }

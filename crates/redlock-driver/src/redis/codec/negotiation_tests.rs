@@ -254,3 +254,23 @@ fn broken_connection_ends_the_negotiation() {
     );
     assert_eq!((sent.len(), outcome), (1, Some(broken())));
 }
+
+#[test]
+fn native_delete_follows_a_check_and_gives_way_to_a_refusal() {
+    let release = delete(1, 10);
+    let deleted = || Ok(Reply::Int(1));
+
+    for (checked, later) in [(1, "EVALSHA"), (3, "DELEX")] {
+        let capabilities = &mut Capabilities::default();
+        capabilities.offer_native_delete(Syntax::DelEx);
+
+        for (reply, verb) in [(1, "EVAL"), (checked, "EVAL"), (1, later)] {
+            let (sent, outcome) = play(capabilities, &release, &[Ok(Reply::Int(reply))]);
+            assert_eq!((&*sent[0], outcome), (verb, Some(deleted())));
+        }
+
+        let (sent, outcome) = play(capabilities, &release, &[unknown_command(), deleted()]);
+        assert_eq!((&*sent[0], outcome), (later, Some(deleted())));
+        assert_ne!(play(capabilities, &release, &[deleted()]).0, [later]);
+    }
+}

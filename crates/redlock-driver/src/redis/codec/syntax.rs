@@ -3,7 +3,7 @@
 //! A lease needs `SET` with `NX` and `PX`, and scripts that compare before they delete or extend.
 //! Scripts are sent in full until the server has taken one on this connection, and by their digests
 //! from then on. Where scripts are rejected, the server may have commands that compare. We do not
-//! read from its version what a server accepts, because forks and proxies report any version. The
+//! rely on its version for what a server accepts, because forks and proxies report any version. The
 //! command is sent, and if it is rejected, it is sent again in another syntax, on the same
 //! connection and within the same deadline. Only the syntax to begin with is remembered, so
 //! outdated knowledge costs a round trip, and never a wrong reply.
@@ -22,8 +22,9 @@
 
 use redlock_core::{ErrorClass, Fault, Reply};
 
+use super::native_delete::NativeDelete;
 use super::rejection::{Rejection, begins};
-use crate::request::description::{Description, SET, Syntax};
+use crate::request::description::{DELETE, Description, SET, Syntax};
 
 /// A set of syntaxes, with one bit for each.
 #[derive(Clone, Copy, Debug, Default)]
@@ -51,6 +52,7 @@ impl SyntaxSet {
 /// How promising a syntax is. The least is tried first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum SyntaxRank {
+    NativeDelete,
     CachedScript,
     Accepted,
     Unknown,
@@ -67,6 +69,7 @@ pub(crate) struct Capabilities {
     /// The scripts that the server has, or will have when it reads the next command.
     scripts: Vec<&'static Description>,
     delifeq: Option<bool>,
+    native_delete: NativeDelete,
 }
 
 impl Capabilities {
@@ -83,6 +86,7 @@ impl Capabilities {
         Self {
             scripts: Vec::new(),
             delifeq: None,
+            native_delete: NativeDelete::Unavailable,
             ..*self
         }
     }
@@ -119,6 +123,12 @@ impl Capabilities {
     ) -> Option<Syntax> {
         let rank = |syntax: &Syntax| match *syntax {
             syntax if self.rejected.contains(syntax) => SyntaxRank::Rejected,
+            syntax
+                if self.native_delete == NativeDelete::Permitted(syntax)
+                    && *description == DELETE =>
+            {
+                SyntaxRank::NativeDelete
+            }
             Syntax::EvalSha if self.has_script(description) => SyntaxRank::CachedScript,
             syntax if self.accepts(syntax) => SyntaxRank::Accepted,
             _ => SyntaxRank::Unknown,
@@ -131,6 +141,27 @@ impl Capabilities {
     /// Returns the syntax in which a command is sent first.
     pub(crate) fn first_choice(&self, description: &'static Description) -> Option<Syntax> {
         self.best(description, SyntaxSet::EMPTY)
+    }
+
+    /// Takes the command that compares and deletes, by the version in the server's `INFO`.
+    pub(crate) const fn offer_native_delete(&mut self, syntax: Syntax) {
+        if !self.several_servers {
+            self.native_delete = NativeDelete::Offered(syntax);
+        }
+    }
+
+    /// Returns the command for which this request is to check the permission. The first release
+    /// does not, because a short-lived process would send a longer script for nothing.
+    #[inline]
+    pub(super) fn native_delete_to_check(&self, description: &Description) -> Option<Syntax> {
+        let NativeDelete::Offered(syntax) = self.native_delete else {
+            return None;
+        };
+        (*description == DELETE && self.has_script(&DELETE)).then_some(syntax)
+    }
+
+    pub(super) const fn set_native_delete(&mut self, checked: NativeDelete) {
+        self.native_delete = checked;
     }
 
     pub(crate) fn has_script(&self, description: &'static Description) -> bool {

@@ -109,6 +109,12 @@ impl<S> NodeMachine<S> {
             self.send_pending_releases(now);
         }
 
+        if let Some(syntax) = greeting.server.run.as_ref().and_then(|it| it.native_delete)
+            && let Some(connection) = self.connections.get_mut(generation)
+        {
+            connection.capabilities_mut().offer_native_delete(syntax);
+        }
+
         let Greeting {
             run,
             server,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::NodeParts;
 use super::known_server::{KnownServer, Replicated};
-use crate::redis::codec::{ListSource, Replication, RunReply, ServerState, Support};
+use crate::redis::codec::{ListSource, Replication, Run, RunReply, ServerState, Support};
 use crate::redis::rules::outbox::{Notice, Output};
 use crate::redis::rules::sentinel::SentinelState;
 use crate::redis::sentinel::rules::replicas::Candidates;
@@ -46,7 +46,7 @@ impl ProtectionReview {
 
     /// Takes what the server of a new connection says about its run.
     pub(crate) fn on_run(&mut self, run: &RunReply, server: &ServerState) {
-        let extends_without_scripts = server.run.as_ref().is_some_and(|it| it.has_set_if_equal);
+        let extends_without_scripts = server.run.as_ref().is_some_and(Run::has_set_if_equal);
 
         self.short_guard = match run {
             RunReply::Unavailable(_) => return,
