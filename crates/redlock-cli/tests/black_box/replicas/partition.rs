@@ -5,7 +5,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use redlock_tests::harness::{Cluster, HANG_LIMIT, Server, Stopwatch, may_own_servers, wait_until};
+use redlock_tests::harness::{
+    Cluster, HANG_LIMIT, Server, ServerBuilder, Stopwatch, may_own_servers, wait_until,
+};
 use redlock_tests::manual::locker;
 use redlock_tokio::{Error, Lease, Manager};
 use tokio::task::JoinSet;
@@ -91,6 +93,43 @@ fn follower_that_is_no_member_confirms_for_no_replica_outside() {
         let rival = partition.wait_for_failover().await;
 
         partition.compete_for(seconds(12), &rival).await;
+    });
+}
+
+/// One caller has connected before the replica outside has joined.
+#[test]
+#[ignore = "slow"]
+fn replica_that_has_just_joined_is_not_taken_for_an_outsider() {
+    if !may_own_servers() {
+        return;
+    }
+    let mut cluster = cluster(1, &users());
+    let shard = cluster.shard_of(&resource(""));
+
+    runtime().block_on(async {
+        let earlier = connected_manager(&as_user("inside", &cluster.url())).await;
+        let configure = |server: ServerBuilder| {
+            let server = server.relayed().config(&users());
+            server.arg("--cluster-node-timeout", "15000")
+        };
+        cluster.add_server(configure, Some(shard));
+        primary_of(&cluster).wait_for_confirmation(2);
+
+        let inside = [primary_of(&cluster), &cluster.replicas()[0]];
+        let users = ["inside", "locker"];
+        let mut partition = Partition::begin(&cluster, &inside, &users, seconds(30)).await;
+
+        let name = resource("of-earlier-caller");
+        let lock = earlier.lock(&*name);
+        let leases = Arc::clone(&partition.leases);
+        partition.wanted.push(name);
+        tokio::spawn(async move {
+            let acquired = lock.try_acquire().await;
+            leases.lock().unwrap().extend(acquired.ok());
+        });
+
+        let rival = partition.wait_for_failover().await;
+        partition.compete_for(seconds(5), &rival).await;
     });
 }
 
