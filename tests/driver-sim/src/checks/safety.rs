@@ -120,8 +120,8 @@ impl State {
         // While a client looks for another primary, its renewals count at the old one. The key at
         // the new one must last until the pause is over, and the lease is renewed there.
         let client = self.history.leases[&token].client;
-        let needed_for = if self.is_connected_to_former(client) && self.is_extended_at_former(token)
-        {
+        let is_moving = self.is_connected_to_former(client) || self.has_just_left_former(client);
+        let needed_for = if is_moving && self.is_extended_at_former(token) {
             valid_for.min(PAUSE)
         } else {
             valid_for

@@ -90,6 +90,12 @@ impl State {
         })
     }
 
+    /// Returns whether a client has read from a server that is not the current primary within a pause.
+    pub(crate) fn has_just_left_former(&self, client: usize) -> bool {
+        let mut links = self.links.iter().filter(|it| it.client == client);
+        links.any(|it| self.is_former_behind_address(it.server) && self.now < it.read_at + PAUSE)
+    }
+
     /// Returns whether a client has an open connection to the current primary that it has used.
     pub(crate) fn is_connected(&self, client: usize) -> bool {
         let mut links = self
