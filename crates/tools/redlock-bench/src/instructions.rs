@@ -8,7 +8,7 @@ use std::process::Command;
 use redlock_tests::harness::Server;
 use tracing::Instrument as _;
 
-use crate::core_program;
+use crate::core_rounds;
 use crate::failure::Failure;
 use crate::measure::runtime::in_one_thread;
 use crate::measure::servers::{servers, urls};
@@ -94,8 +94,8 @@ fn count_core() -> Result<f64, Failure> {
     let run = |times: u32| {
         run_callgrind(Command::new("valgrind"), |valgrind| {
             Ok(valgrind
-                .arg(core_program::program()?)
-                .args(["repeat", &times.to_string()]))
+                .arg(std::env::current_exe()?)
+                .args([core_rounds::ROLE, &times.to_string()]))
         })
     };
     Ok((run(many)? - run(few)?) / f64::from(many - few))

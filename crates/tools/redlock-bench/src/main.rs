@@ -8,7 +8,7 @@
 
 mod blocking;
 mod cluster;
-mod core_program;
+mod core_rounds;
 mod cycles;
 mod failure;
 mod fencing;
@@ -40,6 +40,7 @@ fn main() -> Result<(), Failure> {
     match arguments.split_first() {
         Some((role, arguments)) if role == worker_process::ROLE => worker_process::main(arguments),
         Some((role, arguments)) if role == instructions::ROLE => instructions::main(arguments),
+        Some((role, arguments)) if role == core_rounds::ROLE => core_rounds::main(arguments),
         _ => run(&Options::parse()),
     }
 }
@@ -63,12 +64,7 @@ fn run(options: &Options) -> Result<(), Failure> {
             Group::Cluster => cluster::run(options)?,
             Group::Fencing => fencing(options)?,
             Group::Blocking => blocking(options)?,
-            Group::Core if options.wants(group, "rounds") => {
-                println!("\n{}", core_program::HEAD);
-                core_program::measure()?;
-            }
             Group::Held => held_leases(options)?,
-            Group::Core => {}
         }
     }
 

@@ -8,12 +8,28 @@ use redlock_core::{
     ReleaseOutcome, Reply, Token,
 };
 
-/// Any error: the program prints it and ends.
-pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
+use crate::failure::Failure;
 
-pub(crate) const NODES: usize = 5;
+/// The first argument of the process whose instructions are counted.
+pub(crate) const ROLE: &str = "core";
 
-pub(crate) fn spec() -> Result<LeaseSpec, Failure> {
+const NODES: usize = 5;
+
+/// Acquires and releases as often as the argument says.
+pub(crate) fn main(arguments: &[String]) -> Result<(), Failure> {
+    let [times] = arguments else {
+        return Err("expected the number of cycles".into());
+    };
+
+    let mut rounds = Rounds::new(&spec()?);
+    for _ in 0..times.parse::<usize>()? {
+        rounds.acquire()?;
+        rounds.release()?;
+    }
+    Ok(())
+}
+
+fn spec() -> Result<LeaseSpec, Failure> {
     let nodes: Vec<Arc<str>> = (0..NODES)
         .map(|node| format!("node {node}").into())
         .collect();
@@ -21,15 +37,14 @@ pub(crate) fn spec() -> Result<LeaseSpec, Failure> {
 }
 
 /// A machine, and the commands that its nodes have not replied to.
-#[derive(Clone)]
-pub(crate) struct Rounds {
+struct Rounds {
     machine: LeaseMachine,
     now: Instant,
     pending: [Option<CommandId>; NODES],
 }
 
 impl Rounds {
-    pub(crate) fn new(spec: &LeaseSpec) -> Self {
+    fn new(spec: &LeaseSpec) -> Self {
         let machine = LeaseMachine::new(spec.clone(), Token::from_bytes([7; Token::LEN]), 42);
         Self {
             machine,
@@ -39,17 +54,12 @@ impl Rounds {
     }
 
     /// Acquires the lease, and runs until all nodes have replied.
-    pub(crate) fn acquire(&mut self) -> Result<(), Failure> {
+    fn acquire(&mut self) -> Result<(), Failure> {
         self.machine.acquire(self.now, Patience::Attempts(1))?;
         self.run_round(|event| matches!(event, Event::Acquired { .. }))
     }
 
-    pub(crate) fn extend(&mut self) -> Result<(), Failure> {
-        self.machine.extend(self.now, Duration::from_secs(30))?;
-        self.run_round(|event| matches!(event, Event::Extended { .. }))
-    }
-
-    pub(crate) fn release(&mut self) -> Result<(), Failure> {
+    fn release(&mut self) -> Result<(), Failure> {
         self.machine.release(self.now)?;
         self.run_round(|event| *event == Event::Released(ReleaseOutcome::Released))
     }
@@ -100,7 +110,6 @@ mod tests {
         let mut rounds = Rounds::new(&spec().unwrap());
         for _ in 0..3 {
             rounds.acquire().unwrap();
-            rounds.extend().unwrap();
             rounds.release().unwrap();
             assert!(rounds.machine.is_settled());
         }
