@@ -14,6 +14,8 @@ use super::query::{Query, Topics};
 pub(super) struct PeriodicQueries {
     due_at: Instant,
     memory_due_at: Instant,
+    /// Set in a cluster, by each list of the replicas.
+    list_due_at: Option<Instant>,
 }
 
 impl PeriodicQueries {
@@ -23,12 +25,31 @@ impl PeriodicQueries {
         now >= self.due_at
     }
 
-    /// Adds these questions to the query of a batch with writes, if they are due.
+    /// Returns whether the next write takes a list of the replicas along.
+    #[inline]
+    pub(super) fn is_list_due(&self, now: Instant) -> bool {
+        self.list_due_at.is_some_and(|at| now >= at)
+    }
+
+    /// Adds these questions to the query of a batch with writes if they are due, or else the list.
     pub(super) fn ask_if_due(&mut self, now: Instant, topics: Topics, query: &mut Query) {
         if self.is_due(now) {
             query.ask(topics);
             self.on_asked(now);
+        } else if self.is_list_due(now) {
+            query.ask(Topics::REPLICATION);
+            self.list_due_at = None;
         }
+    }
+
+    /// Takes a list of a shard's replicas. Each must confirm from when it has its copy, because a
+    /// partition can promote it at once.
+    pub(super) const fn on_list_of_shard(&mut self, now: Instant, is_replica_joining: bool) {
+        self.list_due_at = Some(if is_replica_joining {
+            now
+        } else {
+            now.saturating_add(LIST_INTERVAL)
+        });
     }
 
     /// Adds the questions by which a grant is judged, on a server that can evict keys.
@@ -57,6 +78,9 @@ impl PeriodicQueries {
 
 /// For how long writes may miss that a replica has joined, or that a memory limit was set.
 const INTERVAL: Duration = Duration::from_secs(8);
+
+/// The same for the replicas of a shard. From Redis 7 on, a replica waits for its copy for 5 s.
+const LIST_INTERVAL: Duration = Duration::from_millis(500);
 
 const SHORT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -95,6 +119,18 @@ mod tests {
         queries.hurry(at(0));
         assert!(!queries.is_due(at(999)));
         assert!(queries.is_due(at(1_000)));
+    }
+
+    #[test]
+    fn shard_is_listed_twice_a_second_and_at_once_while_a_replica_joins() {
+        for (is_replica_joining, first) in [(false, 500), (true, 1)] {
+            let mut queries = PeriodicQueries::default();
+            queries.on_asked(at(0));
+            queries.on_list_of_shard(at(0), is_replica_joining);
+
+            let ask = |now, query: &mut Query| queries.ask_if_due(now, Topics::INFO, query);
+            assert_eq!(asked([1, 499, 500, 501], Topics::REPLICATION, ask), [first]);
+        }
     }
 
     #[test]
