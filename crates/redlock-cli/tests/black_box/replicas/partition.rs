@@ -109,8 +109,6 @@ fn replica_that_has_just_joined_is_not_taken_for_an_outsider() {
     runtime().block_on(async {
         let earlier = connected_manager(&as_user("inside", &cluster.url())).await;
         let configure = |server: ServerBuilder| {
-            // It would otherwise move on to a shard without a replica.
-            let server = server.arg("--cluster-migration-barrier", "9");
             let server = server.relayed().config(&users());
             server.arg("--cluster-node-timeout", "15000")
         };

@@ -350,6 +350,8 @@ fn member() -> ServerBuilder {
         .arg("--cluster-node-timeout", "60000")
         // With full coverage, the failure of one shard would stop the others.
         .arg("--cluster-require-full-coverage", "no")
+        // A replica that joins beside another one would move on to a shard that has none.
+        .arg("--cluster-migration-barrier", "9")
 }
 
 const SLOTS: [Range<u16>; 3] = [0..5_461, 5_461..10_923, 10_923..16_384];
