@@ -65,7 +65,12 @@ impl State {
     /// Returns the limit of a call that usually ends within `bound`. If the primary fails while a
     /// sentinel is missing, the call begins again for 3 s, as in a failover that this one leads.
     /// If the confirmation of the replicas is lost too, it does so for 30 s.
-    fn with_wait_for_leader(&self, client: usize, begun: Millis, bound: Millis) -> Millis {
+    pub(crate) fn with_wait_for_leader(
+        &self,
+        client: usize,
+        begun: Millis,
+        bound: Millis,
+    ) -> Millis {
         if self.scenario.sentinels.is_none() {
             return bound;
         }

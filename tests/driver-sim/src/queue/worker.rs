@@ -325,10 +325,11 @@ impl Worker {
         } else {
             0
         };
+        let longest = state.with_wait_for_leader(client, begun, bound + wait);
         if has_limit {
             state.check_duration(client, name, begun, bound + wait);
         } else {
-            state.check_write_duration(client, name, begun, bound + wait);
+            state.check_write_duration(client, name, begun, longest);
         }
         if may_lack_room && state.now > begun + bound + wait / 4 {
             state.count(HeldBack::Delayed.name());
