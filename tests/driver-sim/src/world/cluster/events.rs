@@ -84,6 +84,9 @@ pub(crate) async fn play(
     };
     let owners = {
         let mut state = world.state();
+        // A member can only take over once its script has ended.
+        state.servers[to].script_until = 0;
+
         // A replica that is promoted has all that it will get, and `replicas` does not cover the move of a key.
         state.synchronize(to);
         if let Some((at, guard)) = state.servers[to]

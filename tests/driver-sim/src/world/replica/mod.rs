@@ -198,12 +198,6 @@ impl State {
     /// Returns the keys of a replica that is promoted, and notes what they lack.
     pub(crate) fn promote(&mut self, server: usize) -> MemoryNode {
         let (node, shard) = (self.node_of(server), self.shard_of(server));
-
-        // A replica can only take over once its script has ended.
-        for member in self.servers.iter_mut().skip(shard).take(2) {
-            member.script_until = 0;
-        }
-
         let (keys, written_at) = self.servers[shard].replica.promote();
         self.lose_writes_since(node, written_at);
         keys
