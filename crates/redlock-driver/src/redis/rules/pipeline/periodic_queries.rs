@@ -79,7 +79,8 @@ impl PeriodicQueries {
 /// For how long writes may miss that a replica has joined, or that a memory limit was set.
 const INTERVAL: Duration = Duration::from_secs(8);
 
-/// The same for the replicas of a shard. From Redis 7 on, a replica waits for its copy for 5 s.
+/// For how long writes may miss that a replica has joined a shard. From Redis 7 on, it waits 5 s for
+/// its copy by default, so a list shows it before it can be promoted.
 const LIST_INTERVAL: Duration = Duration::from_millis(500);
 
 const SHORT_INTERVAL: Duration = Duration::from_secs(1);
