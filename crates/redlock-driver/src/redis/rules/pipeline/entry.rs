@@ -195,7 +195,7 @@ impl<S> Entry<S> {
     /// Returns whether it may share a script with other requests. A repetition is sent alone, and
     /// `ASKING` holds for one command only.
     pub(super) const fn may_be_joined(&self) -> bool {
-        self.is_first_try() && !self.asking
+        !self.is_retry && !self.is_copied && !self.asking
     }
 
     /// Returns whether a caller or the node waits for the reply.
@@ -203,8 +203,9 @@ impl<S> Entry<S> {
         self.sink.is_some() || self.repeat.is_some()
     }
 
+    /// Returns whether this is its first try at this server. A redirect has led it here from another.
     pub(crate) const fn is_first_try(&self) -> bool {
-        !self.is_retry && !self.is_copied
+        (!self.is_retry || self.redirects > 0) && !self.is_copied
     }
 
     /// Returns whether another try may have been executed.

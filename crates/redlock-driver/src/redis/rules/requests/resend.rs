@@ -48,7 +48,8 @@ impl Resend {
         // A delayed release lets its key expire at a set time, however often it is executed.
         let is_unsent = matches!(fault, Fault::NotExecuted(_));
         let is_harmless = is_unsent || request.is_read() || request.delayed().is_some();
-        let has_second_try = entry.sink.is_some() && entry.is_first_try();
+        let is_wanted = entry.sink.is_some() && !entry.is_behind_release;
+        let has_second_try = is_wanted && entry.is_first_try();
 
         let is_disconnected = cause.kind() == CauseKind::Disconnected;
         (is_disconnected && is_harmless && has_second_try).then_some(Self::Disconnected)
@@ -58,7 +59,8 @@ impl Resend {
     pub(crate) fn prepare<S>(self, now: Instant, ended: EndedTry<S>) -> Entry<S> {
         let mut entry = ended.retry_elsewhere();
         match self {
-            Self::Disconnected => {}
+            // It has had its second try at this server, also if a redirect has led it here.
+            Self::Disconnected => entry.redirects = 0,
             // It has waited for the new primary beyond its timeout.
             Self::ReplacedPrimary => {
                 entry.request.deadline = now.saturating_add(entry.reply_timeout);
