@@ -133,6 +133,21 @@ fn idle_client_repeats_a_release_that_a_failover_has_undone() {
 }
 
 #[test]
+fn idle_holder_extends_right_after_its_silent_primary_is_replaced() {
+    for event in [ClusterEvent::Frozen, ClusterEvent::Gone] {
+        play(1, &[500], async move |world| {
+            let lease = manager(&world, 0).lock("{a}1").acquire().await.unwrap();
+            pause(3_000).await;
+            events::play(&world, event, 0, 200, &mut Choices::new(0)).await;
+            pause(3_500).await;
+
+            let extended = lease.extend(duration(120_000)).await;
+            assert!(extended.is_ok(), "{event:?}: {extended:?}");
+        });
+    }
+}
+
+#[test]
 fn waiters_are_woken_after_their_slot_has_moved() {
     play(0, &[500; 8], async |world| {
         let lease = manager(&world, 0).lock("{a}1").acquire().await.unwrap();

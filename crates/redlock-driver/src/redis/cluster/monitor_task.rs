@@ -1,9 +1,10 @@
 //! The task that finds the new primary of a shard. A primary that is frozen or gone sends no
 //! `MOVED`.
 //!
-//! It runs while there are requests, or releases that a failover could undo. It asks the cluster
-//! while a shard is silent or slots move. Otherwise it asks once in 20 seconds, because no reply
-//! tells that the URL leads to another cluster, or that a primary which allows reads is cut off.
+//! It runs while there are requests, unanswered key checks, or releases that a failover could undo.
+//! It asks the cluster while a shard is silent or slots move. Otherwise it asks once in 20 seconds,
+//! because no reply tells that the URL leads to another cluster, or that a primary which allows
+//! reads is cut off.
 //!
 //! A *shard* is the node of one primary. The *map* says which primary has each slot, and a primary
 //! without slots in it is *replaced*. `last_id` is the id of the last request to any shard, so a

@@ -27,8 +27,8 @@ pub(crate) enum Output {
     /// `on_dial_failed`.
     Dial,
     CancelDial,
-    /// There are requests for another primary of the cluster.
-    Redirected,
+    /// Let the cluster take the requests for other primaries, and start its monitor.
+    Reroute,
     /// Read the replies that have arrived, and then call `on_read`.
     ReportRead,
     /// Drop the connection of this generation, and its calls.

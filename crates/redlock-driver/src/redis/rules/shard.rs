@@ -163,7 +163,7 @@ impl<S> ShardState<S> {
         };
 
         self.rerouted.push(Rerouted { entry, redirect });
-        out.push_unless_repeated(Output::Redirected);
+        out.push_unless_repeated(Output::Reroute);
     }
 
     /// Takes out the requests for the router.

@@ -384,7 +384,7 @@ impl World {
                 Output::Left(..)
                 | Output::Stalled { .. }
                 | Output::Redial { .. }
-                | Output::Redirected
+                | Output::Reroute
                 | Output::ReportRead
                 | Output::Moved
                 | Output::QueryGuard(..)
@@ -646,6 +646,24 @@ fn acquire_does_not_move_to_another_primary_behind_its_release() {
     let waiting = new.waiting().entries().iter().map(|entry| entry.sink);
     assert_eq!(Vec::from_iter(waiting), [Some(2)]);
     let reply = replies_of(&mut new).pop_front().unwrap().into_parts();
+    assert_matches!(reply, (1, _, Err(Fault::NotExecuted(_))));
+}
+
+#[test]
+fn acquire_that_waits_at_another_primary_is_not_written_behind_its_repeated_release() {
+    let mut machine = shard();
+    for token in [1, 2] {
+        machine.send(at(0), set(token, 10), token, SendOptions::default());
+    }
+
+    let mut release = Entry::new(RequestId(3), delete(1, 10), None);
+    release.repeat = Some(Repeat::until(at(10_000)));
+    machine.on_release_sent(release.request.token.unwrap());
+    machine.adopt(at(0), release);
+
+    let waiting = machine.waiting().entries().iter().map(|entry| entry.sink);
+    assert_eq!(Vec::from_iter(waiting), [Some(2)]);
+    let reply = replies_of(&mut machine).pop_front().unwrap().into_parts();
     assert_matches!(reply, (1, _, Err(Fault::NotExecuted(_))));
 }
 

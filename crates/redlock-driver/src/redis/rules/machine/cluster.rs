@@ -86,7 +86,14 @@ impl<S> NodeMachine<S> {
             };
             self.prepare_connection(now, &entry.request, options);
 
-            // Its acquire may have come here first, and may still be executed on a retired connection.
+            // Its acquire may have come here first. Pending releases are written before one that waits.
+            let token = entry.request.token;
+            let is_its_acquire = |it: &Entry<S>| it.is_behind_release && it.request.token == token;
+            for acquire in self.waiting.take_if(is_its_acquire) {
+                self.out.give_up(acquire, Cause::new(CauseKind::Timeout));
+            }
+
+            // One that is written may still be executed on a retired connection.
             for retired in self.connections.retired_mut() {
                 self.releases.follow_acquire(retired, &mut entry);
             }

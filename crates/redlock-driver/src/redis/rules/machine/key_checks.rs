@@ -5,6 +5,8 @@ use std::time::Duration;
 use redlock_core::Instant;
 
 use super::NodeMachine;
+use crate::redis::rules::kind::NodeKind;
+use crate::redis::rules::outbox::Output;
 use crate::redis::rules::phase::Phase;
 use crate::request::SendOptions;
 
@@ -33,6 +35,12 @@ impl<S> NodeMachine<S> {
         let Some(check) = self.protections.take_key_check(now, &mut self.out) else {
             return;
         };
+
+        // A primary of a cluster that is frozen or gone sends no redirect. Only the monitor finds the
+        // new one, and that does not run for key checks.
+        if !is_replying && matches!(self.kind, NodeKind::Shard(_)) {
+            self.out.push_unless_repeated(Output::Reroute);
+        }
 
         // A silent server gets no further request. Other replies say nothing about the keys.
         let was_up = self.phase.is_up();
