@@ -12,7 +12,15 @@ use crate::world::state::State;
 /// A write that waits for a replica fails after its primary has been silent for this long.
 const LONGEST_SILENCE: Millis = 2_000;
 
+/// The time between two tries of the first call that waits in a pause.
+const POLL_INTERVAL: Millis = 50;
+
 impl State {
+    /// Returns the time since `begun`, or since the end of a later guard or dial.
+    pub(crate) fn undelayed_since(&self, begun: Millis) -> Millis {
+        self.now.saturating_sub(begun.max(self.delayed_until))
+    }
+
     pub(crate) fn check_duration(
         &mut self,
         client: usize,
@@ -20,8 +28,15 @@ impl State {
         begun: Millis,
         bound: Millis,
     ) {
+        // If the server fails in its guard, one call times out before those behind it begin.
+        let first_call = if self.has_failed_in_guard(client, begun) {
+            POLL_INTERVAL + self.scenario.timeout
+        } else {
+            0
+        };
+
         // A timer fires at the next whole millisecond, and one call waits for several in a row.
-        let is_in_time = self.now <= begun.max(self.delayed_until) + bound + 8;
+        let is_in_time = self.undelayed_since(begun) <= first_call + bound + 8;
         let message =
             format_args!("the {what} of client {client} began at {begun}, and may take {bound} ms");
         self.require("deadline", is_in_time, message);

@@ -116,6 +116,9 @@ pub(crate) async fn leave_useless_connections(
 pub(crate) async fn report_frozen_node(world: &World, client: usize, manager: &Manager<Simulated>) {
     let timeout = world.scenario.timeout;
     let span = 3 * timeout + 2 * millis(manager.config().operation_timeout());
+
+    // A connection may be about to be replaced. Its replacement would know nothing of the silence.
+    pause(timeout).await;
     {
         let mut state = world.state();
         let server = state.primary();

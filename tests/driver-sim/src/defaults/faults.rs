@@ -179,6 +179,12 @@ pub(super) async fn play(world: &World, fault: ServerFault, choices: &mut Choice
         ServerFault::RestartFromSnapshot | ServerFault::RestartWithRaisedCounter => {
             world.state().take_snapshot(server);
             pause(choices.within(0..=6 * world.scenario.timeout)).await;
+
+            // The members of a cluster share their keys, so a replaced one would undo those of the primary.
+            if world.state().primary() != server {
+                return;
+            }
+
             if fault == ServerFault::RestartWithRaisedCounter {
                 world.state().raise_saved_counter(server);
             }

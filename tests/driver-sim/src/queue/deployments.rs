@@ -55,7 +55,7 @@ async fn wait_for_item_that_is_due_later(world: &World) {
         world.now() + delay
     };
     let (claim, due_at) = join(queue.claim_within(duration(60_000)), add).await;
-    let late_by = world.now().saturating_sub(due_at);
+    let late_by = world.state().undelayed_since(due_at);
     world.state().require(
         "due",
         late_by <= 2 * timeout,

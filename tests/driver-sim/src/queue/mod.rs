@@ -193,7 +193,10 @@ async fn run_client(
 async fn wake(world: &World, workers: &[Worker]) {
     // The first claim at a promoted server waits for its guard.
     for worker in workers {
-        assert!(worker.queue.try_claim().await.unwrap().is_none());
+        let claimed = worker.queue.try_claim().await;
+        let message = format_args!("client {} gets {claimed:?}", worker.client);
+        let is_empty = matches!(claimed, Ok(None));
+        world.state().require("recovery", is_empty, message);
     }
 
     let timeout = world.scenario.timeout;
@@ -220,7 +223,7 @@ async fn wake(world: &World, workers: &[Worker]) {
     };
     let (_, added_at) = futures_util::future::join(join_all(wait), add).await;
     // A worker on a connection of the user's looks after each retry delay.
-    let took = world.now() - added_at;
+    let took = world.state().undelayed_since(added_at);
     world.state().require(
         "wake",
         took <= (3 + workers.len() as u64) * timeout,

@@ -13,6 +13,7 @@ use crate::overload::REFUSAL;
 use crate::scenario::Feature;
 use crate::world::handle::{World, pause};
 use crate::world::runtime::Simulated;
+use crate::world::state::State;
 
 listed! {
     /// What the window does to a claim.
@@ -282,10 +283,10 @@ impl Worker {
             "client {}: complete of {version:?} = {completed:?}",
             self.client
         ));
-        let has_lost_data = state.has_lost_data();
+        let may_repeat = may_repeat(&state, &version);
         state.require(
             "once",
-            !is_second || has_lost_data,
+            !is_second || may_repeat,
             format_args!("{version:?} is completed twice"),
         );
         state.check_write_duration(
@@ -367,10 +368,10 @@ impl Worker {
             format_args!("{version:?}: {fence} after {before:?}"),
         );
         let is_done = ledger.completed.get(&version) == Some(&true);
-        let has_lost_data = state.has_lost_data();
+        let may_repeat = may_repeat(&state, &version);
         state.require(
             "once",
-            !is_done || has_lost_data,
+            !is_done || may_repeat,
             format_args!("{version:?} was completed, and is handed out again"),
         );
         state.require(
@@ -397,6 +398,12 @@ impl Worker {
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
         self.ledger.lock().unwrap()
     }
+}
+
+/// Returns whether a completed version may be handed out again: after a crash, or because its add
+/// was sent again in a failover.
+fn may_repeat(state: &State, (id, _): &Version) -> bool {
+    state.has_lost_data() || state.servers[0].queue.sent_twice.contains(id)
 }
 
 fn version(claim: &Claim<Simulated>) -> Version {

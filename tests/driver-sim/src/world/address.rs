@@ -90,6 +90,17 @@ impl State {
         })
     }
 
+    /// Returns whether a client is left with an old primary, and two of the three dials of its pause
+    /// have broken. No client can find a primary to which it gets no connection.
+    pub(super) fn is_at_last_redial(&self, client: usize) -> bool {
+        let is_broken_redial = |it: &&Link| {
+            let is_of_pause = self.now < it.opened_at + PAUSE + self.scenario.timeout;
+            it.client == client && is_of_pause && it.is_silent && !it.has_served
+        };
+        self.is_connected_to_former(client)
+            && self.links.iter().filter(is_broken_redial).count() >= 2
+    }
+
     /// Returns whether a client has read from a server that is not the current primary within a pause.
     pub(crate) fn has_just_left_former(&self, client: usize) -> bool {
         let mut links = self.links.iter().filter(|it| it.client == client);

@@ -132,12 +132,9 @@ impl State {
     }
 
     fn send(&mut self, link: usize, words: Vec<String>) {
-        // Only the connection of a write can ask for its confirmation.
-        let is_poll = matches!(&*words[0], "WAIT" | "INFO" | "ROLE");
-        let is_confirmation = is_poll && self.now < self.unconfirmed_until;
-
-        // The list of replicas that follows a release is no request, and begins no dial.
-        if !is_confirmation && words != ["INFO", "replication"] {
+        // A query about earlier writes needs their connection. It is no request, and begins no dial.
+        let is_query = matches!(&*words[0], "WAIT" | "INFO" | "ROLE");
+        if !is_query {
             self.check_age(link);
         }
 
@@ -211,6 +208,10 @@ impl State {
 
         let is_spared = scenario.has_default_settings() && may_repeat_query(link, words);
         if is_spared && Gap::DialBreaksTwice.is_open() {
+            return None;
+        }
+
+        if !link.has_served && self.is_at_last_redial(link.client) {
             return None;
         }
 
@@ -385,6 +386,11 @@ impl State {
             let at = self.next_reply_at(link);
             self.disturb_link(link, at + self.pause_beside_silent_link(link));
             self.schedule(at, Event::Reset(link));
+
+            // A call that has waited for the query of a dial may begin again when that breaks.
+            if !self.links[link].has_served {
+                self.delayed_until = self.delayed_until.max(at);
+            }
         }
     }
 

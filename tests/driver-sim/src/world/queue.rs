@@ -25,7 +25,25 @@ pub(crate) struct QueueState {
     pub(crate) granted: BTreeMap<String, u64>,
     /// The ids that were dead letters when `clear_failed` ran.
     pub(crate) deletable: BTreeSet<String>,
+    /// For each id and payload, the number of failovers before it was first added or updated.
+    first_sent: BTreeMap<(String, Vec<u8>), usize>,
+    /// The ids whose add or update was executed before a failover by sentinels, and after it.
+    pub(crate) sent_twice: BTreeSet<String>,
     loaded: BTreeSet<&'static str>,
+}
+
+impl QueueState {
+    /// Takes the arguments of an add or an update. Only its pairs of an id and a payload come
+    /// before the last two or three.
+    fn on_items(&mut self, arguments: &[&[u8]], failovers: usize) {
+        for [id, payload] in arguments[..arguments.len() - 2].as_chunks().0 {
+            let id = str::from_utf8(id).unwrap().to_owned();
+            let first = self.first_sent.entry((id.clone(), payload.to_vec()));
+            if *first.or_insert(failovers) < failovers {
+                self.sent_twice.insert(id);
+            }
+        }
+    }
 }
 
 pub(crate) struct KnownScript {
@@ -107,6 +125,9 @@ impl State {
                     .deletable
                     .extend(dead.iter().filter_map(number_and_id).map(|(_, id)| id));
             }
+        }
+        if matches!(script.kind(), QueueScript::Add | QueueScript::Update) {
+            server.queue.on_items(&arguments, self.failovers);
         }
         let reply = script.execute(&mut server.memory, now, keys[0], &arguments);
         let replies = match (script.kind(), arguments.len(), &reply) {

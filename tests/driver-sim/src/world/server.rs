@@ -195,12 +195,15 @@ impl State {
     }
 
     /// Returns whether a command is a query for which calls wait: the `INFO` of a dial or of a long
-    /// guard, or a dial's count of the replicas. Each other `INFO` follows a batch.
+    /// guard, or a dial's `CLIENT ID` or count of the replicas. Each other `INFO` follows a batch.
     pub(super) fn asks_for_run(&self, link: usize, words: &[impl AsRef<str>]) -> bool {
         match words {
             [name] => name.as_ref() == "INFO" && !self.links[link].has_served,
             [name, wanted, _] => name.as_ref() == "WAIT" && wanted.as_ref() == "0",
-            [name, section] => name.as_ref() == "INFO" && section.as_ref() == "server",
+            [name, argument] => matches!(
+                (name.as_ref(), argument.as_ref()),
+                ("INFO", "server") | ("CLIENT", "ID")
+            ),
             _ => false,
         }
     }
@@ -213,6 +216,15 @@ impl State {
         self.disturb(client, self.node_of(server), asks_again_at);
         self.delayed_until = self.delayed_until.max(asks_again_at);
         self.links[link].guarded_at = Some(self.now);
+    }
+
+    /// Returns whether a connection of a client has failed in a guard that may have lasted until `since`.
+    pub(crate) fn has_failed_in_guard(&self, client: usize, since: Millis) -> bool {
+        let mut failed = self
+            .links
+            .iter()
+            .filter(|it| it.client == client && it.is_silent);
+        failed.any(|it| it.guarded_at.is_some_and(|at| since < at + LONGEST_GUARD))
     }
 
     /// Notes a new link. If the server has fallen silent during its guard, the calls that have
