@@ -7,7 +7,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::fencing::proposer::Proposer;
-use super::nodes::{Extensions, NodeState, PendingWrite, ReleaseView, Round};
+use super::nodes::{Extensions, NodeState, PendingWrite, ReleaseView, Round, VoteState};
 use super::outbox::{Broadcast, Outbox};
 use super::output::IgnoredByEq;
 use super::overrides::Overrides;
@@ -391,14 +391,18 @@ impl LeaseMachine {
                     machine.now,
                     machine.operation_deadline(),
                 );
-                let count_replies = true;
-                machine.start_cleanup(count_replies);
+
+                // In a release, the replies to the deletes are votes.
+                let first = machine.start_cleanup();
+                for (node, number) in machine.nodes.iter_mut().zip(0_u8..) {
+                    node.vote = VoteState::Pending(first.after(number));
+                }
+
                 machine.phase = Phase::Releasing;
                 Ok(())
             }
             Phase::Lost(_) => {
-                let count_replies = false;
-                machine.start_cleanup(count_replies);
+                machine.start_cleanup();
                 machine.end_release(Event::Released(ReleaseOutcome::AlreadyExpired));
                 Ok(())
             }
@@ -417,8 +421,7 @@ impl LeaseMachine {
             Phase::Acquiring(acquiring) => {
                 // In the other stages, each attempt so far has failed and started its cleanup.
                 if matches!(acquiring.stage, Stage::Attempting(_)) {
-                    let count_replies = false;
-                    machine.start_cleanup(count_replies);
+                    machine.start_cleanup();
                 }
                 let quorum = if machine.awaits_admission() {
                     machine.unsent_report(&Outcome::NotAwaited)
@@ -432,13 +435,11 @@ impl LeaseMachine {
             }
             Phase::Held(_) => {
                 machine.lose(LossReason::Closed);
-                let count_replies = false;
-                machine.start_cleanup(count_replies);
+                machine.start_cleanup();
                 machine.phase = Phase::Idle;
             }
             Phase::Lost(_) => {
-                let count_replies = false;
-                machine.start_cleanup(count_replies);
+                machine.start_cleanup();
                 machine.phase = Phase::Idle;
             }
         });

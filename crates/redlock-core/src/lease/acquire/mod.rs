@@ -44,8 +44,7 @@ impl LeaseMachine {
         match self.phase {
             Phase::Idle => {}
             Phase::Lost(_) => {
-                let count_replies = false;
-                self.start_cleanup(count_replies);
+                self.start_cleanup();
             }
             Phase::Acquiring(_) | Phase::Held(_) | Phase::Releasing => return Err(AlreadyHeld),
         }
@@ -217,8 +216,7 @@ impl LeaseMachine {
         match self.judge_attempt() {
             RoundResult::Pending => {}
             RoundResult::Failed if self.can_wait_for_nodes() => {
-                let count_replies = false;
-                self.start_cleanup(count_replies);
+                self.start_cleanup();
                 self.wait_for_nodes();
             }
             RoundResult::Failed => {
@@ -260,8 +258,7 @@ impl LeaseMachine {
     /// differed and a repetition is allowed. Otherwise pauses or gives up.
     fn fail_attempt(&mut self, failure: AttemptFailure) {
         self.round.live = false;
-        let count_replies = false;
-        self.start_cleanup(count_replies);
+        self.start_cleanup();
         if let Phase::Acquiring(acquiring) = &mut self.phase {
             acquiring.failure = failure;
         }

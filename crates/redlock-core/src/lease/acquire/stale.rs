@@ -30,8 +30,7 @@ impl LeaseMachine {
         acquiring.was_stale = true;
         // `send_acquires` may keep a report of the failed attempt, which needs its reason.
         acquiring.failure = AttemptFailure::NoQuorum;
-        let count_replies = false;
-        self.start_cleanup(count_replies);
+        self.start_cleanup();
         self.send_acquires(Some(end));
         true
     }

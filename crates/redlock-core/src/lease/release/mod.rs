@@ -24,9 +24,9 @@ use crate::time::Instant;
 
 impl LeaseMachine {
     /// Sends a delete of the current token to every node, also to those that refused or were
-    /// silent: a command whose reply was lost may have been executed. With `count_replies`, the
-    /// replies are votes in the current round.
-    pub(super) fn start_cleanup(&mut self, count_replies: bool) {
+    /// silent: a command whose reply was lost may have been executed. Returns the id of the
+    /// delete at the first node.
+    pub(super) fn start_cleanup(&mut self) -> CommandId {
         self.record_early_end();
         self.return_unconfirmed_ticket();
 
@@ -47,11 +47,10 @@ impl LeaseMachine {
                 node.on_acquire_reply(&Vote::Yes(None));
             }
 
-            let delete = first.after(number);
             let entry = CleanupEntry {
                 forget_at,
                 acquire_id: node.pending_id(),
-                delete_id: delete,
+                delete_id: first.after(number),
                 attempt: broadcast.attempt,
                 node: NodeId::new(number),
                 acquire: AcquireState::from(node.pending_write()),
@@ -64,11 +63,9 @@ impl LeaseMachine {
             }
 
             node.clear();
-            if count_replies {
-                node.vote = VoteState::Pending(delete);
-            }
         }
         self.extensions.clear();
+        first
     }
 
     /// Takes in a reply that the log entry at `position` waits for, and passes it on if it concerns
