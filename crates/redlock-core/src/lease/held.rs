@@ -198,26 +198,17 @@ impl LeaseMachine {
         self.nodes.iter_mut().for_each(NodeState::on_next_round);
 
         if repair && self.nodes.iter().any(NodeState::needs_repair) {
-            // A broadcast goes to the nodes `next..end`. Here each node gets its own, so that a
-            // repair can follow it.
+            // Each node gets a broadcast of its own, so that a repair can follow it.
             for node in 0..extension.end {
-                self.extend_and_repair(Broadcast {
-                    next: node,
-                    end: node.saturating_add(1),
-                    ..extension
-                });
+                self.extend_and_repair(extension.only_to(NodeId::new(node)));
             }
             return;
         }
 
         let first = self.outbox.push_commands(extension);
         for (node, number) in self.nodes.iter_mut().zip(0_u8..) {
-            node.on_extension_sent(
-                &mut self.extensions,
-                NodeId::new(number),
-                first.after(number),
-                ttl,
-            );
+            let id = NodeId::new(number);
+            node.on_extension_sent(&mut self.extensions, id, first.after(number), ttl);
         }
     }
 

@@ -197,14 +197,8 @@ impl LeaseMachine {
 
     /// Returns the next thing to do. [`Output::Wait`] means that the queue is empty.
     pub fn poll_output(&mut self) -> Output {
-        if self.outbox.is_empty() {
-            return Output::Wait(self.next_wake());
-        }
-        // The outbox is not empty, so this is never `None`. The default is here because the machine
-        // must not panic.
-        self.outbox
-            .pop(&self.spec, self.base)
-            .unwrap_or(Output::Wait(None))
+        let output = self.outbox.pop(&self.spec, self.base);
+        output.unwrap_or_else(|| Output::Wait(self.next_wake()))
     }
 
     /// Takes in the reply to the command `id`, or the fault that stands in for it.

@@ -29,7 +29,10 @@ pub(super) struct Outbox {
 }
 
 /// The same command to several consecutive nodes, or to one.
+///
+/// Without its padding, it leaves a byte for the tag of an [`Entry`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[repr(Rust, packed)]
 pub(super) struct Broadcast {
     pub(super) deadline: Instant,
     /// The ttl of the keys. A delete ignores it.
@@ -43,18 +46,19 @@ pub(super) struct Broadcast {
     pub(super) end: u8,
 }
 
+impl Broadcast {
+    /// Returns the same command for this node alone.
+    pub(super) const fn only_to(mut self, node: NodeId) -> Self {
+        self.next = node.number();
+        self.end = node.number().saturating_add(1);
+        self
+    }
+}
+
 /// A queued command or event. Kept small, because every machine has room for several.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Entry {
-    /// The fields of a [`Broadcast`]. As one field they would make the entry larger.
-    Broadcast {
-        deadline: Instant,
-        ttl: Ttl,
-        attempt: u32,
-        kind: Kind,
-        next: u8,
-        end: u8,
-    },
+    Broadcast(Broadcast),
     Acquired {
         valid_until: Instant,
         fencing: Option<FencingToken>,
@@ -66,28 +70,6 @@ enum Entry {
     Released(ReleaseOutcome),
     /// Boxed because failures are rare and allocate a report anyway.
     Boxed(Box<Event>),
-}
-
-impl From<Broadcast> for Entry {
-    fn from(
-        Broadcast {
-            deadline,
-            ttl,
-            attempt,
-            kind,
-            next,
-            end,
-        }: Broadcast,
-    ) -> Self {
-        Self::Broadcast {
-            deadline,
-            ttl,
-            attempt,
-            kind,
-            next,
-            end,
-        }
-    }
 }
 
 impl Outbox {
@@ -107,7 +89,7 @@ impl Outbox {
         // No machine sends 2^64 commands.
         self.next_id = self.next_id.wrapping_add(count);
         self.queued_commands = self.queued_commands.wrapping_add(count);
-        self.queue.push_back(broadcast.into());
+        self.queue.push_back(Entry::Broadcast(broadcast));
         id
     }
 
@@ -143,27 +125,20 @@ impl Outbox {
     #[inline]
     pub(super) fn pop(&mut self, spec: &LeaseSpec, base: Token) -> Option<Output> {
         // A broadcast yields one command for each node in `next..end`, and stays until the last.
-        if let Some(Entry::Broadcast {
-            deadline,
-            ttl,
-            attempt,
-            kind,
-            next,
-            end,
-        }) = self.queue.front_mut()
-        {
+        if let Some(Entry::Broadcast(broadcast)) = self.queue.front_mut() {
+            let token = base.for_attempt(broadcast.attempt);
             let command = Command {
                 // The queued commands have the highest ids, and this is the oldest of them.
                 id: CommandId::new(self.next_id.wrapping_sub(self.queued_commands)),
-                node: NodeId::new(*next),
-                deadline: *deadline,
+                node: NodeId::new(broadcast.next),
+                deadline: broadcast.deadline,
                 key: Arc::clone(spec.resource()),
-                intent: intent(spec, *kind, base.for_attempt(*attempt), *ttl),
+                intent: intent(spec, broadcast.kind, token, broadcast.ttl),
             };
 
-            *next = next.saturating_add(1);
+            broadcast.next = broadcast.next.saturating_add(1);
             self.queued_commands = self.queued_commands.wrapping_sub(1);
-            if next >= end {
+            if broadcast.next >= broadcast.end {
                 self.queue.pop_front();
             }
             return Some(Output::Send(command));
@@ -185,7 +160,7 @@ impl Outbox {
             Entry::Released(outcome) => Event::Released(outcome),
             Entry::Boxed(event) => *event,
             // Not reached: a broadcast at the front is handled above.
-            Entry::Broadcast { .. } => return None,
+            Entry::Broadcast(_) => return None,
         }))
     }
 
@@ -196,7 +171,7 @@ impl Outbox {
     /// Returns how many commands and events are queued.
     pub(super) fn len(&self) -> usize {
         let outputs = |entry: &Entry| match entry {
-            Entry::Broadcast { next, end, .. } => usize::from(end.saturating_sub(*next)),
+            Entry::Broadcast(it) => usize::from(it.end.saturating_sub(it.next)),
             _ => 1,
         };
         self.queue.iter().map(outputs).sum()

@@ -162,8 +162,6 @@ impl LeaseMachine {
         let mut restore = Broadcast {
             deadline: self.now.saturating_add(RestartGuard::DURATION),
             kind: self.acquire_kind(),
-            next: id.number(),
-            end: id.number().saturating_add(1),
             ..self.broadcast()
         };
         let Phase::Held(held) = &mut self.phase else {
@@ -188,7 +186,7 @@ impl LeaseMachine {
 
         held.late_renewals.on_repair_sent();
 
-        let command = self.outbox.push_commands(restore);
+        let command = self.outbox.push_commands(restore.only_to(id));
         let overrides = self.overrides.get_or_insert_default();
         overrides.on_restore_sent(id, command, self.fencing);
         self.extensions.on_repair_sent(id);

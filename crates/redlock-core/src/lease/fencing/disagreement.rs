@@ -7,7 +7,7 @@
 use super::proposer::LARGEST_PROPOSAL;
 use crate::cause::{Cause, CauseKind};
 use crate::command::{Fault, Kind, Vote};
-use crate::id::CommandId;
+use crate::id::{CommandId, NodeId};
 use crate::lease::LeaseMachine;
 use crate::lease::nodes::{RoundResult, Tally, VoteState};
 use crate::lease::outbox::Broadcast;
@@ -120,10 +120,12 @@ impl LeaseMachine {
             return;
         };
 
+        let deadline = self.round.deadline.min(self.operation_deadline());
+
         // The raises are queued as fenced acquires. For the commands in `step.ids`, the driver
         // sends the script that raises the counter in their place.
         let raise = Broadcast {
-            deadline: self.round.deadline.min(self.operation_deadline()),
+            deadline,
             kind: Kind::FencedAcquire,
             ..self.broadcast()
         };
@@ -136,12 +138,8 @@ impl LeaseMachine {
                 // This counter has passed the chosen number, so the node may have given that number
                 // to an earlier holder. With its vote, two leases could get the same fencing token.
                 VoteState::not_counted("its fencing number is larger than the one that was chosen")
-            } else if self.now < raise.deadline {
-                let to_this_node = Broadcast {
-                    next: index,
-                    end: index.saturating_add(1),
-                    ..raise
-                };
+            } else if self.now < deadline {
+                let to_this_node = raise.only_to(NodeId::new(index));
                 VoteState::Pending(self.outbox.push_commands(to_this_node))
             } else {
                 VoteState::Fault(Fault::Unknown(Cause::new(CauseKind::Timeout)).into())
