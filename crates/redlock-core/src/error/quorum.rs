@@ -132,11 +132,7 @@ impl QuorumError {
     /// [`Mixed`](Obstacle::Mixed) otherwise.
     #[must_use]
     pub fn obstacle(&self) -> Obstacle {
-        let refused = self
-            .nodes
-            .iter()
-            .filter(|report| report.outcome == Outcome::No)
-            .count();
+        let refused = self.count(|outcome| *outcome == Outcome::No);
 
         if self.nodes.len() - refused < self.required {
             Obstacle::Taken
@@ -145,6 +141,11 @@ impl QuorumError {
         } else {
             Obstacle::Mixed
         }
+    }
+
+    /// Counts the nodes whose outcome `matches`.
+    pub(crate) fn count(&self, matches: impl Fn(&Outcome) -> bool) -> usize {
+        self.nodes.iter().filter(|it| matches(&it.outcome)).count()
     }
 
     /// Whether a quorum needs nodes that let a call wait, and can be had with them.
@@ -164,14 +165,14 @@ impl QuorumError {
 
     /// Whether the nodes without a lasting problem are a quorum.
     pub(super) fn is_transient(&self) -> bool {
-        let may_succeed = |report: &&NodeReport| match &report.outcome {
+        let may_succeed = |outcome: &Outcome| match outcome {
             Outcome::Fault(fault) => !fault.cause().is_lasting(),
             // A token that is gone does not come back.
             Outcome::No => matches!(self.operation, Operation::Acquire | Operation::Release),
             // The node has said yes, or has not replied.
             _ => true,
         };
-        self.nodes.iter().filter(may_succeed).count() >= self.required
+        self.count(may_succeed) >= self.required
     }
 }
 

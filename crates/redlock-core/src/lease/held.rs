@@ -424,7 +424,7 @@ impl LeaseMachine {
 
     /// Reports an extension or renewal that has no quorum.
     fn not_extended(&mut self) {
-        let mut cause = self.round.failure(&self.spec, &self.nodes, self.now);
+        let mut cause = self.round.report(&self.spec, &self.nodes, self.now);
         if self.round.operation == Operation::Renew {
             return self.renewal_failed(cause);
         }

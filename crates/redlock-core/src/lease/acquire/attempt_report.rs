@@ -51,9 +51,9 @@ impl AttemptReport {
                 *old = new;
             }
         }
-        quorum.succeeded = count(&quorum, |outcome| *outcome == Outcome::Yes);
+        quorum.succeeded = quorum.count(|outcome| *outcome == Outcome::Yes);
 
-        let possible = quorum.succeeded + count(&quorum, |outcome| *outcome == Outcome::NotAwaited);
+        let possible = quorum.succeeded + quorum.count(|outcome| *outcome == Outcome::NotAwaited);
         let had_quorum = failure != AttemptFailure::NoQuorum;
         let lacks_quorum = quorum.succeeded < quorum.required;
         if had_quorum && lacks_quorum && possible >= quorum.required {
@@ -75,10 +75,10 @@ impl AttemptReport {
     /// Whether the replies explain the failure without the nodes that ran out of time.
     fn is_explained(&self) -> bool {
         let nodes = self.quorum.nodes.len();
-        let failed = count(&self.quorum, has_failed);
-        let voted = count(&self.quorum, |outcome| {
-            matches!(outcome, Outcome::Yes | Outcome::No)
-        });
+        let failed = self.quorum.count(has_failed);
+        let voted = self
+            .quorum
+            .count(|outcome| matches!(outcome, Outcome::Yes | Outcome::No));
         let had_quorum = self.failure != AttemptFailure::NoQuorum;
         let refusals_prevent_quorum = self.quorum.obstacle() == Obstacle::Taken;
         let has_all_results = voted + failed == nodes;
@@ -97,14 +97,6 @@ fn has_failed(outcome: &Outcome) -> bool {
     let cause = fault.cause();
     let is_late = cause.kind() == CauseKind::Timeout || cause.problem() == Problem::NoReply;
     !is_late && cause.kind() != CauseKind::Overloaded
-}
-
-fn count(quorum: &QuorumError, matches: impl Fn(&Outcome) -> bool) -> usize {
-    quorum
-        .nodes
-        .iter()
-        .filter(|report| matches(&report.outcome))
-        .count()
 }
 
 #[cfg(test)]

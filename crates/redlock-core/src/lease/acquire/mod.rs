@@ -373,7 +373,7 @@ impl LeaseMachine {
 
     /// Returns whether the refusals alone prevent a quorum in the last attempt.
     fn is_taken(&self) -> bool {
-        let failure = self.round.failure(&self.spec, &self.nodes, self.now);
+        let failure = self.round.report(&self.spec, &self.nodes, self.now);
         failure.obstacle() == Obstacle::Taken
     }
 
@@ -448,7 +448,7 @@ impl LeaseMachine {
             Phase::Acquiring(acquiring) => acquiring.failure,
             _ => AttemptFailure::NoQuorum,
         };
-        let mut quorum = self.round.failure(&self.spec, &self.nodes, self.now);
+        let mut quorum = self.round.report(&self.spec, &self.nodes, self.now);
         if self.is_taking_over() {
             // A take-over acquires a lease that its holder has handed over with a ticket. As in an
             // extension, a refusal then means that the expected token is gone, and not that another

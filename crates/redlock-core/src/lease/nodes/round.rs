@@ -160,14 +160,14 @@ impl Round {
     }
 
     /// Reports the reply of each node. A node without one was silent if the deadline has passed;
-    /// otherwise its reply was not needed.
+    /// otherwise its reply was not needed. Each yes counts as a success.
     pub(crate) fn report(
         &self,
         spec: &LeaseSpec,
         nodes: &[NodeState],
-        succeeded: usize,
         now: Instant,
     ) -> QuorumError {
+        let succeeded = Tally::of(nodes).yes;
         let waited: Duration = self.deadline.saturating_since(self.started);
         let outcome = |vote: &VoteState| match vote {
             VoteState::Pending(_) if now < self.deadline => Outcome::NotAwaited,
@@ -193,16 +193,6 @@ impl Round {
             required: spec.quorum(),
             nodes,
         }
-    }
-
-    /// Reports a round in which every yes is a success. (In a release, "not there" may be one too.)
-    pub(crate) fn failure(
-        &self,
-        spec: &LeaseSpec,
-        nodes: &[NodeState],
-        now: Instant,
-    ) -> QuorumError {
-        self.report(spec, nodes, Tally::of(nodes).yes, now)
     }
 }
 

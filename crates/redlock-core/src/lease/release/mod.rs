@@ -169,10 +169,10 @@ impl LeaseMachine {
         } else if tally.done >= required && no_loss_expected {
             Event::Released(ReleaseOutcome::Released)
         } else if tally.done + tally.pending < required {
-            Event::ReleaseFailed(
-                self.round
-                    .report(&self.spec, &self.nodes, tally.done, self.now),
-            )
+            let mut report = self.round.report(&self.spec, &self.nodes, self.now);
+            // In a release, "not there" may be a success too.
+            report.succeeded = tally.done;
+            Event::ReleaseFailed(report)
         } else {
             return;
         };
