@@ -14,6 +14,7 @@ use super::overrides::Overrides;
 use super::phase::{Attempt, MIN_PAUSE, Phase, Stage};
 use super::release::cleanup::CleanupLog;
 use super::release::early_end::EarlyEnd;
+use crate::cause::Cause;
 use crate::command::{Fault, Kind, Reply, Vote, interpret_kind};
 use crate::error::{
     AlreadyHeld, Error, ExtendError, LockLost, LossReason, NotAcquired, NotAcquiredReason, NotHeld,
@@ -521,6 +522,11 @@ impl LeaseMachine {
     /// Counts the nodes that may hold our key.
     pub(super) fn possible_holders(&self) -> usize {
         self.nodes.iter().filter(|node| node.may_hold()).count()
+    }
+
+    /// Returns the cause of each fault in the current round.
+    pub(super) fn causes(&self) -> impl Iterator<Item = &Cause> {
+        self.nodes.iter().filter_map(|node| node.vote.cause())
     }
 
     pub(super) fn acquire_kind(&self) -> Kind {

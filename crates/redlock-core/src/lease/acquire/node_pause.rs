@@ -7,9 +7,8 @@
 use alloc::boxed::Box;
 use core::time::Duration;
 
-use crate::cause::Problem;
+use crate::cause::{Cause, Problem};
 use crate::error::{NotAcquired, NotAcquiredReason};
-use crate::lease::nodes::{NodeState, VoteState};
 use crate::lease::phase::{Acquiring, Attempt, DueAttempt, Phase, Stage};
 use crate::lease::{LeaseMachine, Patience};
 use crate::time::Instant;
@@ -50,7 +49,7 @@ impl LeaseMachine {
 
     /// Returns whether the failed attempt needs nodes that will take it soon.
     pub(super) fn can_wait_for_nodes(&self) -> bool {
-        let is_held_up = self.problems().any(Problem::lets_call_wait);
+        let is_held_up = self.causes().any(|it| it.problem().lets_call_wait());
         self.needs_admission && is_held_up && self.attempt_report().quorum.needs_waiting_nodes()
     }
 
@@ -60,7 +59,7 @@ impl LeaseMachine {
         self.round.live = false;
 
         let (now, sent_at) = (self.now, self.round.started);
-        let pauses = || self.problems().filter(|it| it.is_pause());
+        let pauses = || self.causes().map(Cause::problem).filter(|it| it.is_pause());
         let is_paused = pauses().next().is_some();
         let is_for_replica = pauses().all(|it| it == Problem::LostReplica);
         let Phase::Acquiring(acquiring) = &mut self.phase else {
@@ -104,14 +103,6 @@ impl LeaseMachine {
             seen.into()
         };
         self.fail_acquire(NotAcquired { reason, quorum });
-    }
-
-    fn problems(&self) -> impl Iterator<Item = Problem> {
-        let problem_of = |node: &NodeState| match &node.vote {
-            VoteState::Fault(fault) => Some(fault.cause().problem()),
-            _ => None,
-        };
-        self.nodes.iter().filter_map(problem_of)
     }
 }
 

@@ -6,9 +6,9 @@
 
 use core::time::Duration;
 
-use crate::cause::CauseKind;
+use crate::cause::{Cause, CauseKind};
 use crate::error::LossReason;
-use crate::lease::nodes::{NodeState, Tally, VoteState};
+use crate::lease::nodes::{Tally, VoteState};
 use crate::lease::phase::{Acquiring, Attempt, MIN_PAUSE, Phase, Stage};
 use crate::lease::{LeaseMachine, Patience};
 use crate::time::Instant;
@@ -190,7 +190,8 @@ impl LeaseMachine {
         let end = self.end_of_patience(acquiring);
 
         let failed = self.nodes.len() - yes - pending;
-        let down = self.nodes.iter().filter(|node| is_down(node)).count();
+        let is_down = |cause: &&Cause| cause.kind() == CauseKind::Unreachable;
+        let down = self.causes().filter(is_down).count();
         if failed == 0 || yes + failed < quorum {
             // Another attempt would need a node that is silent too.
             Some(until.min(end))
@@ -223,10 +224,6 @@ impl LeaseMachine {
         let pause = retry_delay.saturating_add(retry_delay / 2).max(MIN_PAUSE);
         pause.saturating_add(self.spec.operation_timeout())
     }
-}
-
-fn is_down(node: &NodeState) -> bool {
-    matches!(&node.vote, VoteState::Fault(fault) if fault.cause().kind() == CauseKind::Unreachable)
 }
 
 /// With the default settings, one attempt then takes about as long as three and their pauses.

@@ -3,7 +3,6 @@
 use super::attempt_report::AttemptFailure;
 use crate::cause::CauseKind;
 use crate::lease::machine::LeaseMachine;
-use crate::lease::nodes::{NodeState, VoteState};
 use crate::lease::phase::{MIN_PAUSE, Phase};
 
 impl LeaseMachine {
@@ -11,14 +10,11 @@ impl LeaseMachine {
     /// may still arrive. Returns `false` if it has failed for another reason, has no time left, or
     /// was repeated before.
     pub(in crate::lease) fn repeat_if_stale(&mut self) -> bool {
-        let is_stale = |node: &NodeState| match &node.vote {
-            VoteState::Fault(fault) => fault.cause().kind() == CauseKind::Stale,
-            _ => false,
-        };
+        let is_stale = self.causes().any(|cause| cause.kind() == CauseKind::Stale);
         let end = self.end_of_attempt();
         let has_time = end.saturating_since(self.now) >= MIN_PAUSE;
         // If another client's keys alone prevent a quorum, a new connection changes nothing.
-        let may_help = has_time && self.nodes.iter().any(is_stale) && !self.is_taken();
+        let may_help = has_time && is_stale && !self.is_taken();
 
         let Phase::Acquiring(acquiring) = &mut self.phase else {
             return false;

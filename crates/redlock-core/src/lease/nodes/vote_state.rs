@@ -52,6 +52,14 @@ impl VoteState {
         }
     }
 
+    /// Returns why the node has no usable reply, if it has failed.
+    pub(crate) fn cause(&self) -> Option<&Cause> {
+        match self {
+            Self::Fault(fault) => Some(fault.cause()),
+            _ => None,
+        }
+    }
+
     /// Whether the node said yes, with or without a fencing number.
     pub(crate) const fn is_yes(&self) -> bool {
         matches!(self, Self::Yes(_) | Self::Fenced(_))

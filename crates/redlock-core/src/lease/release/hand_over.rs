@@ -8,12 +8,12 @@ use core::time::Duration;
 
 use super::cleanup::{AcquireState, CleanupEntry, DeleteState};
 use super::early_end::EarlyEnd;
-use crate::cause::{CauseKind, Problem};
+use crate::cause::{Cause, CauseKind, Problem};
 use crate::command::DelayedRelease;
 use crate::config::ConfigError;
 use crate::error::{Error, ExtendError, LockLost, NotHeld, Operation};
 use crate::id::NodeId;
-use crate::lease::nodes::{NO_COMMAND, NodeState, VoteState};
+use crate::lease::nodes::{NO_COMMAND, VoteState};
 use crate::lease::overrides::TakeOver;
 use crate::lease::phase::Phase;
 use crate::lease::{LeaseMachine, Patience};
@@ -93,15 +93,11 @@ impl LeaseMachine {
             return;
         };
 
-        let is_unconfirmed = |node: &NodeState| match &node.vote {
-            VoteState::Fault(fault) => {
-                let cause = fault.cause();
-                cause.kind() == CauseKind::NotReplicated || cause.problem() == Problem::LostReplica
-            }
-            _ => false,
+        let is_unconfirmed = |cause: &Cause| {
+            cause.kind() == CauseKind::NotReplicated || cause.problem() == Problem::LostReplica
         };
         let lacks_confirmation =
-            self.round.has_unacknowledged() || self.nodes.iter().any(is_unconfirmed);
+            self.round.has_unacknowledged() || self.causes().any(is_unconfirmed);
         if !self.is_taking_over() || !lacks_confirmation {
             return;
         }
