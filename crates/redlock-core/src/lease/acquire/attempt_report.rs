@@ -1,7 +1,7 @@
 //! Says why an attempt failed, also if it had too little time to find out.
 
 use crate::cause::{CauseKind, Problem};
-use crate::error::{Obstacle, Outcome, QuorumError};
+use crate::error::{NotAcquired, NotAcquiredReason, Obstacle, Outcome, QuorumError};
 
 /// Why an attempt failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -22,13 +22,22 @@ pub(in crate::lease) struct AttemptReport {
 }
 
 impl AttemptReport {
-    /// Returns what prevented the attempt. `None` if the nodes gave different fencing numbers.
-    pub(in crate::lease) fn obstacle(&self) -> Option<Obstacle> {
-        match self.failure {
-            AttemptFailure::NoQuorum => Some(self.quorum.obstacle()),
+    /// Converts the report into an error. `has_waited` says that the caller's time limit ends the
+    /// acquire.
+    pub(in crate::lease) fn into_error(self, has_waited: bool) -> NotAcquired {
+        let Self { failure, quorum } = self;
+        let obstacle = match failure {
+            AttemptFailure::NoQuorum => Some(quorum.obstacle()),
             AttemptFailure::Expired => Some(Obstacle::Expired),
             AttemptFailure::Disagreed => None,
-        }
+        };
+
+        let reason = match obstacle {
+            Some(seen) if has_waited => NotAcquiredReason::WaitedInVain { seen },
+            Some(seen) => seen.into(),
+            None => NotAcquiredReason::FencingDisagreement,
+        };
+        NotAcquired { reason, quorum }
     }
 
     /// Returns the report for an attempt that had less than its operation timeout, and followed

@@ -18,7 +18,7 @@ use alloc::boxed::Box;
 
 use self::attempt_report::{AttemptFailure, AttemptReport};
 use crate::command::Vote;
-use crate::error::{AlreadyHeld, LossReason, NotAcquired, NotAcquiredReason, Obstacle, Operation};
+use crate::error::{AlreadyHeld, LossReason, NotAcquired, Obstacle, Operation};
 use crate::id::{CommandId, NodeId};
 use crate::lease::nodes::{RoundResult, Tally, VoteState, common_number};
 use crate::lease::outbox::Broadcast;
@@ -379,15 +379,8 @@ impl LeaseMachine {
 
     /// Reports a failed attempt that another one follows.
     fn report_attempt(&mut self, attempt: u32, retry_at: Instant) {
-        let report = self.attempt_report();
-        // Only an attempt that got different fencing numbers has no obstacle.
-        let reason = report
-            .obstacle()
-            .map_or(NotAcquiredReason::FencingDisagreement, Into::into);
-        let cause = NotAcquired {
-            reason,
-            quorum: report.quorum,
-        };
+        let has_waited = false;
+        let cause = self.attempt_report().into_error(has_waited);
         self.outbox.push_event(Event::AttemptFailed {
             attempt,
             retry_at,
@@ -404,15 +397,7 @@ impl LeaseMachine {
     }
 
     fn fail_with(&mut self, report: AttemptReport) {
-        let reason = match report.obstacle() {
-            Some(seen) if self.has_time_limit() => NotAcquiredReason::WaitedInVain { seen },
-            Some(seen) => seen.into(),
-            None => NotAcquiredReason::FencingDisagreement,
-        };
-        self.fail_acquire(NotAcquired {
-            reason,
-            quorum: report.quorum,
-        });
+        self.fail_acquire(report.into_error(self.has_time_limit()));
     }
 
     pub(super) fn fail_acquire(&mut self, failure: NotAcquired) {

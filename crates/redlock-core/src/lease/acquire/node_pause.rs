@@ -7,8 +7,8 @@
 use alloc::boxed::Box;
 use core::time::Duration;
 
+use super::attempt_report::AttemptFailure;
 use crate::cause::{Cause, Problem};
-use crate::error::{NotAcquired, NotAcquiredReason};
 use crate::lease::phase::{Acquiring, Attempt, DueAttempt, Phase, Stage};
 use crate::lease::{LeaseMachine, Patience};
 use crate::time::Instant;
@@ -94,15 +94,11 @@ impl LeaseMachine {
     pub(super) fn fail_in_pause(&mut self) {
         let has_limit =
             matches!(&self.phase, Phase::Acquiring(it) if it.limit_in_pause().is_some());
-        let quorum = self.attempt_report().quorum;
 
-        let seen = quorum.obstacle();
-        let reason = if has_limit {
-            NotAcquiredReason::WaitedInVain { seen }
-        } else {
-            seen.into()
-        };
-        self.fail_acquire(NotAcquired { reason, quorum });
+        // `failure` may be that of an earlier attempt, so only the replies give the reason.
+        let mut report = self.attempt_report();
+        report.failure = AttemptFailure::NoQuorum;
+        self.fail_acquire(report.into_error(has_limit));
     }
 }
 
