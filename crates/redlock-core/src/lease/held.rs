@@ -97,10 +97,9 @@ impl LeaseMachine {
         // A key that stays there must not multiply the renewals.
         let delay =
             FIRST_REPAIR_DELAY.saturating_mul(2_u32.saturating_pow(held.early_repairs.into()));
-        let repair_at = self.now.saturating_add(delay);
         held.early_repairs = held.early_repairs.saturating_add(1);
-        held.repair_at = Some(repair_at);
-        held.renew_at = held.renew_at.map(|renew_at| renew_at.min(repair_at));
+        held.repair_at = Some(self.now.saturating_add(delay));
+        self.renew_within(delay);
     }
 
     /// Ends the lease if its time is over. No reply can change that.
@@ -296,10 +295,15 @@ impl LeaseMachine {
         // delay the try on the next connection.
         let is_pausing = held.failures > 0 && !self.round.live;
         if is_pausing {
-            let retry_at = self.now.saturating_add(self.renewal_pause());
-            if let Phase::Held(held) = &mut self.phase {
-                held.renew_at = held.renew_at.map(|renew_at| renew_at.min(retry_at));
-            }
+            self.renew_within(self.renewal_pause());
+        }
+    }
+
+    /// Brings a planned renewal forward, if it is due later than after `pause`.
+    pub(super) fn renew_within(&mut self, pause: Duration) {
+        if let Phase::Held(held) = &mut self.phase {
+            let latest = self.now.saturating_add(pause);
+            held.renew_at = held.renew_at.map(|renew_at| renew_at.min(latest));
         }
     }
 
@@ -440,10 +444,9 @@ impl LeaseMachine {
 
         // A shorter ttl may have brought the end of the lease nearer. The next renewal must come
         // before it.
-        if let Phase::Held(held) = &mut self.phase {
+        if let Phase::Held(held) = &self.phase {
             let third = held.valid_until.saturating_since(self.now) / 3;
-            let soon = self.now.saturating_add(third.max(MIN_PAUSE));
-            held.renew_at = held.renew_at.map(|renew_at| renew_at.min(soon));
+            self.renew_within(third.max(MIN_PAUSE));
         }
         // No extension is queued: `extend` queues one only behind a renewal.
         self.round.live = false;

@@ -170,13 +170,8 @@ impl LeaseMachine {
         let is_renewal = self.round.operation == Operation::Renew;
         let Tally { yes, pending } = Tally::of(&self.nodes);
         let can_win = yes + pending >= self.spec.quorum();
-        if !is_renewal || can_win {
-            return;
-        }
-
-        let retry_at = self.now.saturating_add(self.renewal_pause());
-        if let Phase::Held(held) = &mut self.phase {
-            held.renew_at = held.renew_at.map(|renew_at| renew_at.min(retry_at));
+        if is_renewal && !can_win {
+            self.renew_within(self.renewal_pause());
         }
     }
 }
