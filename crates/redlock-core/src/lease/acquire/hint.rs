@@ -10,7 +10,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use crate::id::NodeId;
 use crate::lease::nodes::{NodeState, Tally, VoteState};
-use crate::lease::phase::{Acquiring, Attempt, MIN_PAUSE, Pause, Phase};
+use crate::lease::phase::{Attempt, MIN_PAUSE, Pause, Stage};
 use crate::lease::{LeaseMachine, Patience};
 use crate::time::Instant;
 
@@ -58,11 +58,8 @@ impl LeaseMachine {
     /// granted attempt would lose its turn.
     #[doc(hidden)]
     pub fn handle_hint_with_full_timeout(&mut self, now: Instant, node: NodeId) {
-        let end = match self.phase {
-            Phase::Acquiring(Acquiring {
-                patience: Patience::Until(end),
-                ..
-            }) if self.spec.quorum() == 1 => end,
+        let end = match self.phase.acquiring().map(|it| it.patience) {
+            Some(Patience::Until(end)) if self.spec.quorum() == 1 => end,
             // An end in the past gives the hinted attempt no extra time, as in `handle_hint`.
             _ => Instant::EPOCH,
         };
@@ -100,24 +97,18 @@ impl LeaseMachine {
 
         let in_time = pause.retry_at.saturating_since(self.now) >= MIN_PAUSE;
         if in_time && self.possibly_free() >= self.spec.quorum() {
-            let Pause {
-                retry_at,
-                split_votes,
-                ..
-            } = pause;
             self.begin_attempt(Attempt::Hinted {
-                retry_at,
-                end: end.max(retry_at),
-                split_votes,
+                retry_at: pause.retry_at,
+                end: end.max(pause.retry_at),
+                split_votes: pause.split_votes,
             });
         }
     }
 
     /// Returns the current pause, if there is one and hints can shorten it.
     fn pause(&self) -> Option<Pause> {
-        let pause = match &self.phase {
-            Phase::Acquiring(acquiring) => acquiring.pause()?,
-            Phase::Idle | Phase::Held(_) | Phase::Lost(_) | Phase::Releasing => return None,
+        let Stage::Pausing(pause) = self.phase.acquiring()?.stage else {
+            return None;
         };
         (Tally::of(&self.nodes).yes < self.spec.quorum()).then_some(pause)
     }
@@ -189,6 +180,7 @@ mod tests {
     use crate::config::Config;
     use crate::id::CommandId;
     use crate::lease::Output;
+    use crate::lease::phase::Phase;
     use crate::spec::LeaseSpec;
     use crate::token::Token;
 

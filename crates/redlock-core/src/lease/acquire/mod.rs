@@ -306,21 +306,13 @@ impl LeaseMachine {
             Stage::Attempting(Attempt::Scheduled)
             | Stage::AwaitingAdmission(_)
             | Stage::Pausing(_)
-            | Stage::Reporting(_) => {
-                let retry_at = acquiring.plan_next_attempt(now, retry_delay, operation_timeout);
-                retry_at.map(|retry_at| Pause {
-                    since: now,
-                    retry_at,
-                    split_votes: 0,
-                })
-            }
+            | Stage::Reporting(_) => acquiring.plan_pause(now, retry_delay, operation_timeout),
         };
 
         if let Some(pause) = pause {
-            let retry_at = pause.retry_at;
             acquiring.stage = Stage::Pausing(pause);
             let attempt = acquiring.attempts;
-            self.report_attempt(attempt, retry_at);
+            self.report_attempt(attempt, pause.retry_at);
             if was_hinted {
                 // The hinted attempt may have lasted until the next scheduled one is due.
                 self.acquire_timeout();
@@ -408,7 +400,7 @@ impl LeaseMachine {
     }
 
     /// Whether the acquire may end with a round that has less than its operation timeout.
-    const fn may_be_last(&self) -> bool {
+    fn may_be_last(&self) -> bool {
         let Phase::Acquiring(acquiring) = &self.phase else {
             return false;
         };
@@ -417,14 +409,9 @@ impl LeaseMachine {
         self.has_time_limit() || is_repetition || acquiring.time_for_last_attempt.is_some()
     }
 
-    const fn has_time_limit(&self) -> bool {
-        matches!(
-            &self.phase,
-            Phase::Acquiring(Acquiring {
-                patience: Patience::Until(_),
-                ..
-            })
-        )
+    fn has_time_limit(&self) -> bool {
+        let patience = self.phase.acquiring().map(|it| it.patience);
+        matches!(patience, Some(Patience::Until(_)))
     }
 
     /// Returns the report of the last attempt alone.
@@ -446,12 +433,9 @@ impl LeaseMachine {
     /// Returns the report of the acquire, if it ends with the last attempt.
     fn final_report(&self) -> AttemptReport {
         let report = self.attempt_report();
-        match &self.phase {
-            Phase::Acquiring(Acquiring {
-                earlier: Some(earlier),
-                ..
-            }) => report.or_earlier(earlier),
-            _ => report,
+        match self.phase.acquiring().and_then(|it| it.earlier.as_ref()) {
+            Some(earlier) => report.or_earlier(earlier),
+            None => report,
         }
     }
 }

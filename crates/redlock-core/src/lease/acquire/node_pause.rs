@@ -37,12 +37,11 @@ impl LeaseMachine {
     #[inline]
     #[must_use]
     pub fn node_pause(&self) -> Option<NodePause> {
-        match &self.phase {
-            Phase::Acquiring(Acquiring {
-                stage: Stage::AwaitingAdmission(due),
-                node_pause,
-                ..
-            }) if due.is_paused => node_pause.as_deref().copied(),
+        let acquiring = self.phase.acquiring()?;
+        match acquiring.stage {
+            Stage::AwaitingAdmission(due) if due.is_paused => {
+                acquiring.node_pause.as_deref().copied()
+            }
             _ => None,
         }
     }

@@ -184,10 +184,7 @@ impl LeaseMachine {
         let until = (self.round.started.saturating_add(longest))
             .min(self.spec.valid_until(self.round.started, ttl));
 
-        let Phase::Acquiring(acquiring) = &self.phase else {
-            return None;
-        };
-        let end = self.end_of_patience(acquiring);
+        let end = self.end_of_patience(self.phase.acquiring()?);
 
         let failed = self.nodes.len() - yes - pending;
         let is_down = |cause: &&Cause| cause.kind() == CauseKind::Unreachable;

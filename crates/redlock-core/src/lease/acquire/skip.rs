@@ -33,13 +33,9 @@ impl LeaseMachine {
 
             // The first attempt counts as made.
             acquiring.scheduled_attempts = 1;
-            match acquiring.plan_next_attempt(now, pause, timeout) {
-                Some(retry_at) => {
-                    acquiring.stage = Stage::Pausing(Pause {
-                        since: now,
-                        retry_at,
-                        split_votes: 0,
-                    });
+            match acquiring.plan_pause(now, pause, timeout) {
+                Some(pause) => {
+                    acquiring.stage = Stage::Pausing(pause);
                     // Nothing was sent yet. The report of a cancelled acquire calls a node silent
                     // only after this deadline, so the deadline must never come.
                     machine.round.deadline = now.saturating_add(Duration::MAX);

@@ -12,7 +12,7 @@ use crate::lease::LeaseMachine;
 use crate::lease::nodes::{RoundResult, Tally, VoteState};
 use crate::lease::outbox::Broadcast;
 use crate::lease::overrides::SecondStep;
-use crate::lease::phase::{MAX_REPETITIONS, Phase};
+use crate::lease::phase::MAX_REPETITIONS;
 use crate::time::Instant;
 use crate::token::FencingToken;
 
@@ -59,9 +59,7 @@ impl LeaseMachine {
     pub(in crate::lease) fn repetition_due(&self) -> Option<Instant> {
         // A lease that proposes no number has one node or no fencing, so numbers cannot differ.
         self.proposer.proposal?;
-        let Phase::Acquiring(acquiring) = &self.phase else {
-            return None;
-        };
+        let acquiring = self.phase.acquiring()?;
         // If a quorum has said yes and the round is still undecided, its numbers differ.
         let differs = self.round.live && Tally::of(&self.nodes).yes >= self.spec.quorum();
 
