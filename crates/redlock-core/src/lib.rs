@@ -84,6 +84,7 @@ mod lease;
 mod memory;
 mod quarantine;
 mod quorum;
+mod random;
 mod restart_guard;
 mod run_identity;
 mod settlement;

@@ -8,9 +8,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use rand::rngs::SmallRng;
-use rand::{RngExt as _, SeedableRng as _};
-
+use crate::random::random_up_to;
 use crate::time::Instant;
 
 /// Decides how one client acquires several locks: all of them, or none.
@@ -344,9 +342,7 @@ impl Settlement {
 
     /// Returns a uniform random duration from zero to `span`.
     fn random_up_to(&self, now: Instant, span: Duration) -> Duration {
-        let span = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
-        let mut random = SmallRng::seed_from_u64(self.seed ^ now.since_epoch().as_nanos() as u64);
-        Duration::from_nanos(random.random_range(0..=span))
+        random_up_to(span, self.seed ^ now.since_epoch().as_nanos() as u64)
     }
 }
 

@@ -3,9 +3,6 @@
 use alloc::boxed::Box;
 use core::time::Duration;
 
-use rand::rngs::SmallRng;
-use rand::{RngExt, SeedableRng};
-
 use super::fencing::proposer::Proposer;
 use super::nodes::{Extensions, NodeState, PendingWrite, ReleaseView, Round, VoteState};
 use super::outbox::{Broadcast, Outbox};
@@ -22,6 +19,7 @@ use crate::error::{
 };
 use crate::id::CommandId;
 use crate::lease::{Event, MachineStats, Output, Patience};
+use crate::random::random_up_to;
 use crate::spec::LeaseSpec;
 use crate::time::Instant;
 use crate::token::{FencingToken, Token};
@@ -571,9 +569,8 @@ impl LeaseMachine {
 
     /// Returns `pause` plus a uniform random 0 to 50 % of it, but at least [`MIN_PAUSE`].
     pub(super) fn jittered(&self, pause: Duration) -> Duration {
-        let half = u64::try_from(pause.as_nanos() / 2).unwrap_or(u64::MAX);
-        let mut random = SmallRng::seed_from_u64(self.seed ^ self.outbox.next_id().rotate_left(32));
-        let jitter = Duration::from_nanos(random.random_range(0..=half));
+        let seed = self.seed ^ self.outbox.next_id().rotate_left(32);
+        let jitter = random_up_to(pause / 2, seed);
         pause.saturating_add(jitter).max(MIN_PAUSE)
     }
 }

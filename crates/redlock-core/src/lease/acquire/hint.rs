@@ -5,13 +5,11 @@
 
 use core::time::Duration;
 
-use rand::rngs::SmallRng;
-use rand::{RngExt as _, SeedableRng as _};
-
 use crate::id::NodeId;
 use crate::lease::nodes::{NodeState, Tally, VoteState};
 use crate::lease::phase::{Attempt, MIN_PAUSE, Pause, Stage};
 use crate::lease::{LeaseMachine, Patience};
+use crate::random::random_up_to;
 use crate::time::Instant;
 
 /// The longest time for which hints are ignored after a first split vote. It is long compared with
@@ -128,14 +126,11 @@ impl LeaseMachine {
             .checked_shl(pause.split_votes.into())
             .unwrap_or(u32::MAX);
         let longest = HINT_HOLDOFF.saturating_mul(doubled).min(half);
-        let longest = u64::try_from(longest.as_nanos()).unwrap_or(u64::MAX);
 
         // The seed differs from attempt to attempt, but each call in the same pause gives the same
         // result.
-        let mut random =
-            SmallRng::seed_from_u64(self.seed ^ u64::from(self.attempt).rotate_left(48));
-        let delay = Duration::from_nanos(random.random_range(0..=longest));
-        pause.since.saturating_add(delay)
+        let seed = self.seed ^ u64::from(self.attempt).rotate_left(48);
+        pause.since.saturating_add(random_up_to(longest, seed))
     }
 
     /// Counts the nodes that may be free: they said yes, so our key is being deleted there, or have
