@@ -164,30 +164,20 @@ pub fn interpret(intent: &Intent, reply: Result<Reply, Fault>) -> Vote {
 
 /// Does what [`interpret`] does, for a caller that knows only the kind of intent.
 pub(crate) fn interpret_kind(kind: Kind, reply: Result<Reply, Fault>) -> Vote {
-    // The usual replies come first. They own no memory, so nothing has to be freed.
-    let reply = match kind {
-        Kind::SetNxPx => match reply {
-            Ok(Reply::Ok) => return Vote::Yes(None),
-            Ok(Reply::Nil) => return Vote::No,
-            reply => reply,
-        },
-        Kind::CompareAndDelete | Kind::CompareAndPexpire => match reply {
-            Ok(Reply::Int(1)) => return Vote::Yes(None),
-            Ok(Reply::Int(0)) => return Vote::No,
-            reply => reply,
-        },
-        Kind::FencedAcquire => match reply {
-            Ok(Reply::Int(0)) => return Vote::No,
-            Ok(reply) => match fencing_token(&reply) {
-                Some(token) => return Vote::Yes(Some(token)),
-                None => Ok(reply),
-            },
-            Err(fault) => Err(fault),
-        },
-    };
-
     let compares_token = matches!(kind, Kind::CompareAndDelete | Kind::CompareAndPexpire);
     match reply {
+        // The usual replies come first.
+        Ok(Reply::Ok) if kind == Kind::SetNxPx => Vote::Yes(None),
+        Ok(Reply::Nil) if kind == Kind::SetNxPx => Vote::No,
+        Ok(Reply::Int(1)) if compares_token => Vote::Yes(None),
+        Ok(Reply::Int(0)) if kind != Kind::SetNxPx => Vote::No,
+        Ok(reply)
+            if kind == Kind::FencedAcquire
+                && let Some(token) = fencing_token(&reply) =>
+        {
+            Vote::Yes(Some(token))
+        }
+
         Ok(Reply::Error(error)) if compares_token && error.is_wrong_type() => Vote::No,
         Ok(Reply::Error(error)) => Vote::Fault(error.into_fault_of(kind)),
         // Kvrocks and Garnet send the status that a script returns as a text.

@@ -543,14 +543,8 @@ impl LeaseMachine {
             // taken.
             Ok(reply) if self.spec.resources().len() > 1 && reply.taken_key().is_some() => Vote::No,
             // A repair stores the key of a held lease again, and so takes no new fencing token.
-            _ => interpret_kind(
-                if repair {
-                    Kind::SetNxPx
-                } else {
-                    self.acquire_kind()
-                },
-                reply,
-            ),
+            _ if repair => interpret_kind(Kind::SetNxPx, reply),
+            _ => interpret_kind(self.acquire_kind(), reply),
         }
     }
 

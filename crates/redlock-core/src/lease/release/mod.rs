@@ -76,16 +76,12 @@ impl LeaseMachine {
         id: CommandId,
         reply: Result<Reply, Fault>,
     ) {
-        let vote = match self.cleanup.command(position, id) {
-            AnsweredCommand::Acquire => {
-                let is_repair = false;
-                self.interpret_acquire(is_repair, reply)
-            }
-            AnsweredCommand::Repair => {
-                let is_repair = true;
-                self.interpret_acquire(is_repair, reply)
-            }
-            AnsweredCommand::Delete => interpret_kind(Kind::CompareAndDelete, reply),
+        let command = self.cleanup.command(position, id);
+        let vote = if command == AnsweredCommand::Delete {
+            interpret_kind(Kind::CompareAndDelete, reply)
+        } else {
+            let is_repair = command == AnsweredCommand::Repair;
+            self.interpret_acquire(is_repair, reply)
         };
         // A late reply to an acquire may have a fencing number, which the next attempt should
         // exceed.
