@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use core::time::Duration;
 
 use super::fencing::proposer::Proposer;
-use super::nodes::{Extensions, NodeState, PendingWrite, ReleaseView, Round, VoteState};
+use super::nodes::{Extensions, NodeState, PendingWrite, Round, VoteState};
 use super::outbox::{Broadcast, Outbox};
 use super::output::IgnoredByEq;
 use super::overrides::Overrides;
@@ -374,10 +374,7 @@ impl LeaseMachine {
             Phase::Held(_) => {
                 machine.end_extension(ExtendError::NotHeld(NotHeld));
                 machine.give_up_restores();
-                for node in &mut machine.nodes {
-                    node.on_next_round();
-                    node.release_view = ReleaseView::from(&*node);
-                }
+                machine.nodes.iter_mut().for_each(NodeState::on_release);
 
                 machine.round.begin(
                     Operation::Release,

@@ -6,7 +6,7 @@
 use super::extensions::{Extension, Extensions};
 use super::flags::{Flag, Flags};
 use super::key_state::{AfterRestart, KeyState, LastRepair, NO_COMMAND, PendingWrite};
-use super::release_view::ReleaseView;
+use super::release_view::{KeyBefore, ReleaseView};
 use super::vote_state::VoteState;
 use crate::cause::{CauseKind, Problem};
 use crate::command::{Fault, Vote};
@@ -133,7 +133,7 @@ impl NodeState {
     }
 
     /// Whether a write that will get no reply may store our key again after any delete.
-    pub(crate) const fn may_be_stored_again(&self) -> bool {
+    const fn may_be_stored_again(&self) -> bool {
         self.flags.contains(Flag::MayBeStoredAgain)
     }
 
@@ -238,6 +238,22 @@ impl NodeState {
             Vote::Fault(Fault::Unknown(_)) => self.add_uncertain(extension.ttl),
             Vote::Fault(Fault::NotExecuted(_)) => {}
         }
+    }
+
+    /// Notes what the node holds of ours when the release begins.
+    pub(crate) fn on_release(&mut self) {
+        self.on_next_round();
+
+        let pending = self.pending_write();
+        let before = match self.key {
+            KeyState::Absent if !self.may_hold() => KeyBefore::Absent,
+            _ if !self.may_hold() => KeyBefore::Missing,
+            KeyState::Granted if pending != PendingWrite::Repair => KeyBefore::Granted,
+            // The acquire or a repair has no usable reply.
+            _ => KeyBefore::Unknown,
+        };
+        self.release_view =
+            ReleaseView::new(before, pending).with_may_be_stored_again(self.may_be_stored_again());
     }
 
     const fn is_repairing(&self) -> bool {

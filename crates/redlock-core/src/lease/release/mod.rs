@@ -16,7 +16,7 @@ use self::early_end::{EarlyEnd, delay};
 use crate::command::{Fault, Kind, Reply, Vote, interpret_kind};
 use crate::error::ReleaseOutcome;
 use crate::id::{CommandId, NodeId};
-use crate::lease::nodes::{KeyBefore, KeyState, NodeState, PendingWrite, ReleaseView, VoteState};
+use crate::lease::nodes::{KeyBefore, NodeState, PendingWrite, ReleaseView, VoteState};
 use crate::lease::outbox::Broadcast;
 use crate::lease::phase::Phase;
 use crate::lease::{Event, LeaseMachine};
@@ -185,20 +185,8 @@ impl LeaseMachine {
     }
 }
 
-impl From<&NodeState> for ReleaseView {
-    fn from(node: &NodeState) -> Self {
-        let before = match node.key() {
-            KeyState::Absent if !node.may_hold() => KeyBefore::Absent,
-            _ if !node.may_hold() => KeyBefore::Missing,
-            KeyState::Granted if node.pending_write() != PendingWrite::Repair => KeyBefore::Granted,
-            // The acquire or a repair has no usable reply.
-            _ => KeyBefore::Unknown,
-        };
-        Self::new(before, node.pending_write()).with_may_be_stored_again(node.may_be_stored_again())
-    }
-}
-
 /// Counts the nodes by what they have replied to the release.
+#[derive(Default)]
 struct ReleaseTally {
     /// Nodes that deleted our key.
     deleted: usize,
@@ -216,13 +204,7 @@ struct ReleaseTally {
 impl ReleaseTally {
     /// Counts the replies so far. A node is pending only `in_time`: before the round's deadline.
     fn of(nodes: &[NodeState], in_time: bool) -> Self {
-        let mut tally = Self {
-            deleted: 0,
-            done: 0,
-            possible_holders: 0,
-            pending: 0,
-            lost_some: false,
-        };
+        let mut tally = Self::default();
 
         for NodeState {
             vote, release_view, ..
