@@ -6,14 +6,8 @@ use core::time::Duration;
 
 use crate::config::{ConfigError, DriftFactor, Ttl};
 
-const DEFAULT_TTL: Ttl = match Ttl::from_millis(30_000) {
-    Some(ttl) => ttl,
-    None => unreachable!(),
-};
-const DEFAULT_ATTEMPTS: NonZeroU32 = match NonZeroU32::new(3) {
-    Some(attempts) => attempts,
-    None => unreachable!(),
-};
+const DEFAULT_TTL: Ttl = Ttl::from_millis(30_000).unwrap();
+const DEFAULT_ATTEMPTS: NonZeroU32 = NonZeroU32::new(3).unwrap();
 const DEFAULT_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The settings of a lease: its ttl, its renewal, and how long an acquire tries.

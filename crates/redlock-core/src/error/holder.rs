@@ -8,14 +8,12 @@ use crate::cause::Cause;
 use crate::text::server_at;
 
 /// Too few nodes replied to tell whether a resource has a holder.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub struct HolderUnknown {
     /// The name of each node without a usable reply, and the cause.
     pub failures: Vec<(Arc<str>, Cause)>,
 }
-
-impl core::error::Error for HolderUnknown {}
 
 impl fmt::Display for HolderUnknown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -59,7 +59,7 @@ pub enum Error {
     ///
     /// From `hand_over`, the operation of the report is [`Operation::Release`], because that
     /// releases the lease then.
-    #[error("{}", NotExtendedText(.0))]
+    #[error(fmt = write_not_extended)]
     NotExtended(QuorumError),
     /// Another extension of this lease is unfinished.
     #[error("an extension of this lease is already under way")]
@@ -124,21 +124,18 @@ impl Error {
     }
 }
 
-/// The message of [`Error::NotExtended`].
-struct NotExtendedText<'a>(&'a QuorumError);
-
-impl fmt::Display for NotExtendedText<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.operation != Operation::Release {
-            return write!(f, "not extended, but not lost either: {}", self.0);
-        }
-        f.write_str("not handed over, so the lease is released: ")?;
-        self.0.write_as(Wording::of(Operation::Extend), f)
+/// Writes the message of [`Error::NotExtended`].
+fn write_not_extended(quorum: &QuorumError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    if quorum.operation != Operation::Release {
+        return write!(f, "not extended, but not lost either: {quorum}");
     }
+
+    f.write_str("not handed over, so the lease is released: ")?;
+    quorum.write_as(Wording::of(Operation::Extend), f)
 }
 
 /// The lease was not acquired.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Error)]
 #[expect(
     clippy::exhaustive_structs,
     reason = "released without `non_exhaustive`"
@@ -194,7 +191,24 @@ impl NotAcquired {
     #[doc(hidden)]
     #[must_use]
     pub fn explanation(&self) -> impl fmt::Display {
-        NotAcquiredText(self)
+        let Self { reason, quorum } = self;
+        fmt::from_fn(move |f| match NotAcquiredForm::of(self) {
+            NotAcquiredForm::TakeOver => {
+                f.write_str("not taken over: ")?;
+                match reason {
+                    NotAcquiredReason::Taken
+                    | NotAcquiredReason::Unreachable
+                    | NotAcquiredReason::Mixed => quorum.write_as(Wording::TAKE_OVER, f),
+                    // The replies do not show the other reasons, such as a quorum that came too
+                    // late.
+                    _ => write!(f, "{reason}"),
+                }
+            }
+            NotAcquiredForm::ReasonAndReplies => write!(f, "{reason}: {quorum}"),
+            NotAcquiredForm::WaitAndReply => write!(f, "waited in vain: {quorum}"),
+            NotAcquiredForm::Reply => write!(f, "{quorum}"),
+            NotAcquiredForm::Reason => write!(f, "{reason}"),
+        })
     }
 }
 
@@ -205,8 +219,6 @@ impl From<QuorumError> for NotAcquired {
         Self { reason, quorum }
     }
 }
-
-impl core::error::Error for NotAcquired {}
 
 impl fmt::Display for NotAcquired {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -248,33 +260,6 @@ impl NotAcquiredForm {
                 seen: Obstacle::Taken | Obstacle::Unreachable,
             } => Self::WaitAndReply,
             _ => Self::Reason,
-        }
-    }
-}
-
-/// The result of [`NotAcquired::explanation`].
-struct NotAcquiredText<'a>(&'a NotAcquired);
-
-impl fmt::Display for NotAcquiredText<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let NotAcquired { reason, quorum } = self.0;
-
-        match NotAcquiredForm::of(self.0) {
-            NotAcquiredForm::TakeOver => {
-                f.write_str("not taken over: ")?;
-                match reason {
-                    NotAcquiredReason::Taken
-                    | NotAcquiredReason::Unreachable
-                    | NotAcquiredReason::Mixed => quorum.write_as(Wording::TAKE_OVER, f),
-                    // The replies do not show the other reasons, such as a quorum that came too
-                    // late.
-                    _ => write!(f, "{reason}"),
-                }
-            }
-            NotAcquiredForm::ReasonAndReplies => write!(f, "{reason}: {quorum}"),
-            NotAcquiredForm::WaitAndReply => write!(f, "waited in vain: {quorum}"),
-            NotAcquiredForm::Reply => write!(f, "{quorum}"),
-            NotAcquiredForm::Reason => write!(f, "{reason}"),
         }
     }
 }

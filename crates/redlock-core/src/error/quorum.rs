@@ -36,7 +36,7 @@ use crate::text::{printable, server_at, with_address};
 /// }
 /// # }
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Error)]
 #[expect(
     clippy::exhaustive_structs,
     reason = "released without `non_exhaustive`"
@@ -121,8 +121,6 @@ pub enum Obstacle {
     #[error("granted so late that nothing of its time was left")]
     Expired,
 }
-
-impl core::error::Error for QuorumError {}
 
 impl QuorumError {
     /// Returns why there was no quorum.
@@ -230,7 +228,11 @@ impl Wording {
                     None => Ok(()),
                 }
             }
-            Outcome::Silent { waited } => write!(f, "no answer in {}", Millis(*waited)),
+            // The time is rounded to milliseconds, unless it is shorter than one.
+            Outcome::Silent { waited } if waited.is_zero() || waited.as_millis() > 0 => {
+                write!(f, "no answer in {} ms", (waited.as_micros() + 500) / 1_000)
+            }
+            Outcome::Silent { waited } => write!(f, "no answer in {waited:?}"),
             Outcome::NotAwaited => f.write_str("not awaited"),
         }
     }
@@ -307,19 +309,6 @@ impl fmt::Display for Operation {
             Self::Renew => "renew",
             Self::Release => "release",
         })
-    }
-}
-
-/// Displays a duration rounded to milliseconds, unless it is shorter than one.
-pub(crate) struct Millis(pub(crate) Duration);
-
-impl fmt::Display for Millis {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.is_zero() || self.0.as_millis() > 0 {
-            write!(f, "{} ms", (self.0.as_micros() + 500) / 1_000)
-        } else {
-            write!(f, "{:?}", self.0)
-        }
     }
 }
 

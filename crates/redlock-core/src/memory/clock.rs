@@ -48,13 +48,8 @@ pub(super) const fn after(from: Reading, span: Duration) -> Reading {
 
 /// Returns the time from one reading to a later one, or zero if `to` is not later.
 pub(super) fn between(from: Reading, to: Reading) -> Duration {
-    const SECOND: u128 = 1_000_000_000;
     let nanos = to.saturating_sub(from).max(0).cast_unsigned();
-    let seconds = u64::try_from(nanos / SECOND);
-    let rest = u32::try_from(nanos % SECOND);
-    seconds.map_or(Duration::MAX, |seconds| {
-        Duration::new(seconds, rest.unwrap_or_default())
-    })
+    Duration::from_nanos_u128(nanos.min(Duration::MAX.as_nanos()))
 }
 
 /// Cannot overflow: the longest `Duration` is below 2^95 nanoseconds.

@@ -52,14 +52,9 @@ impl Proposer {
         };
         let by_counters = self.largest.saturating_add(1);
 
-        let usable = |number: u64| {
-            if number <= LARGEST_PROPOSAL {
-                number
-            } else {
-                0
-            }
-        };
-        *proposal = usable(by_clock).max(usable(by_counters));
+        let numbers = [by_clock, by_counters].into_iter();
+        let usable = numbers.filter(|number| *number <= LARGEST_PROPOSAL);
+        *proposal = usable.max().unwrap_or(0);
     }
 
     /// Takes in the number that a node has given, in the current attempt or an earlier one.
