@@ -1,6 +1,6 @@
 //! Executes the intents as Redis 7 does, in the order of the steps in the scripts.
 
-use alloc::sync::Arc;
+use core::ops::Deref;
 
 use super::script::{MemoryScript, ModelCall};
 use super::server::Server;
@@ -18,60 +18,53 @@ pub(super) fn execute(
     extras: &CommandExtras,
     script: &MemoryScript,
 ) -> Reply {
-    if let MemoryScript::Model(model, arguments) = script {
-        let mut call = ModelCall {
+    let reply = match (script, &extras.resources) {
+        (MemoryScript::Model(model, arguments), _) => model(&mut ModelCall {
             key,
             arguments,
             server,
-        };
-        return model(&mut call).unwrap_or_else(Reply::Error);
-    }
-
-    let all_keys = || match &extras.resources {
-        Some(resources) => Arc::clone(resources),
-        None => [key.into()].into(),
-    };
-    if let MemoryScript::Override(overridden) = script {
-        return server
-            .execute_override(&all_keys(), intent, extras.proposal, *overridden)
-            .unwrap_or_else(Reply::Error);
-    }
-
-    if let MemoryScript::Replace(number, replaced) = script {
-        return server
-            .restore(&all_keys(), intent, *number, replaced)
-            .unwrap_or_else(Reply::Error);
-    }
-
-    if let MemoryScript::DelayedRelease(replacement) = script
-        && let Intent::CompareAndPexpire { token, ttl } = intent
-    {
-        return server
-            .delayed_release(&all_keys(), *token, *ttl, *replacement)
-            .unwrap_or_else(Reply::Error);
-    }
-
-    if let Some(resources) = &extras.resources {
-        return server
-            .execute_on_all(resources, intent, extras.proposal)
-            .unwrap_or_else(Reply::Error);
-    }
-
-    let reply = match intent {
-        Intent::SetNxPx { token, ttl } => server.set_nx_px(key, *token, *ttl),
-        Intent::FencedAcquire { fence, token, ttl } => match extras.proposal {
-            Some(proposal) => {
-                server.fenced_acquire_with_proposal(key, fence, *token, *ttl, proposal)
-            }
-            None => server.fenced_acquire(key, fence, *token, *ttl),
-        },
-        Intent::CompareAndDelete { token } => server.compare_and_delete(key, *token),
-        Intent::CompareAndPexpire { token, ttl } => server.compare_and_pexpire(key, *token, *ttl),
+        }),
+        (_, Some(resources)) => server.run(resources, intent, extras, script),
+        (_, None) => server.run(&[key], intent, extras, script),
     };
     reply.unwrap_or_else(Reply::Error)
 }
 
 impl Server<'_> {
+    /// Runs the script of a lease on these keys.
+    fn run(
+        &mut self,
+        keys: &[impl Deref<Target = str>],
+        intent: &Intent,
+        extras: &CommandExtras,
+        script: &MemoryScript,
+    ) -> Result<Reply, ServerError> {
+        let proposal = extras.proposal;
+        match (script, intent, keys) {
+            (MemoryScript::Override(overridden), ..) => {
+                self.execute_override(keys, intent, proposal, *overridden)
+            }
+            (MemoryScript::Replace(number, replaced), ..) => {
+                self.restore(keys, intent, *number, replaced)
+            }
+            (MemoryScript::DelayedRelease(value), Intent::CompareAndPexpire { token, ttl }, _) => {
+                self.delayed_release(keys, *token, *ttl, *value)
+            }
+
+            // The acquires of a single key have replies of their own.
+            (_, Intent::SetNxPx { token, ttl }, [key]) if extras.resources.is_none() => {
+                self.set_nx_px(key, *token, *ttl)
+            }
+            (_, Intent::FencedAcquire { fence, token, ttl }, [key])
+                if extras.resources.is_none() =>
+            {
+                self.fenced_acquire(key, fence, *token, *ttl, proposal)
+            }
+
+            _ => self.execute_on_all(keys, intent, proposal),
+        }
+    }
+
     /// Runs a plain write command. A read-only server refuses it without reading the key.
     fn set_nx_px(&mut self, key: &str, token: Token, ttl: Ttl) -> Result<Reply, ServerError> {
         self.check_writable()?;
@@ -82,36 +75,12 @@ impl Server<'_> {
         Ok(Reply::Ok)
     }
 
-    /// Runs [`COMPARE_AND_DELETE`](crate::script::COMPARE_AND_DELETE).
-    fn compare_and_delete(&mut self, key: &str, token: Token) -> Result<Reply, ServerError> {
-        if !self.holds(key, token) {
-            return Ok(Reply::Int(0));
-        }
-        self.check_writable()?;
-        self.keys.remove(key);
-        Ok(Reply::Int(1))
-    }
-
-    /// Runs [`COMPARE_AND_PEXPIRE`](crate::script::COMPARE_AND_PEXPIRE).
-    fn compare_and_pexpire(
-        &mut self,
-        key: &str,
-        token: Token,
-        ttl: Ttl,
-    ) -> Result<Reply, ServerError> {
-        if !self.holds(key, token) {
-            return Ok(Reply::Int(0));
-        }
-        self.psetex(key, token, ttl)?;
-        Ok(Reply::Int(1))
-    }
-
     /// Runs [`DELAYED_RELEASE`](crate::script::DELAYED_RELEASE): each key with `token` gets
     /// `replacement` and `ttl`. Replies 1 if all keys then have the replacement, so a repetition
     /// succeeds too.
     fn delayed_release(
         &mut self,
-        keys: &[Arc<str>],
+        keys: &[impl Deref<Target = str>],
         token: Token,
         ttl: Ttl,
         replacement: Token,

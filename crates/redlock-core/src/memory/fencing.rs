@@ -12,18 +12,27 @@ use crate::token::Token;
 const TOO_LARGE: u64 = 1 << 53;
 
 impl Server<'_> {
-    /// Runs [`FENCED_ACQUIRE`](crate::script::FENCED_ACQUIRE). A read-only server runs this and the
-    /// other scripts up to their first write.
+    /// Runs [`FENCED_ACQUIRE`](crate::script::FENCED_ACQUIRE), or with a proposal
+    /// [`FENCED_ACQUIRE_WITH_PROPOSAL`](crate::script::FENCED_ACQUIRE_WITH_PROPOSAL). A read-only
+    /// server runs these and the other scripts up to their first write.
     pub(super) fn fenced_acquire(
         &mut self,
         key: &str,
         fence: &str,
         token: Token,
         ttl: Ttl,
+        proposal: Option<u64>,
     ) -> Result<Reply, ServerError> {
         if self.value(key).is_some() {
             return Ok(Reply::Int(0));
         }
+
+        if let Some(proposal) = proposal {
+            let number = self.raise_counter(fence, proposal)?;
+            self.psetex(key, token, ttl)?;
+            return Ok(number);
+        }
+
         let counter = self.value(fence);
         if counter.is_some_and(|counter| counter.starts_with('-')) {
             return Err(ServerError::new("ERR", "the fencing counter is negative"));
@@ -35,23 +44,6 @@ impl Server<'_> {
             Some(counter) => Ok(Reply::Text(counter.as_bytes().into())),
             None => Ok(Reply::Nil),
         }
-    }
-
-    /// Runs [`FENCED_ACQUIRE_WITH_PROPOSAL`](crate::script::FENCED_ACQUIRE_WITH_PROPOSAL).
-    pub(super) fn fenced_acquire_with_proposal(
-        &mut self,
-        key: &str,
-        fence: &str,
-        token: Token,
-        ttl: Ttl,
-        proposal: u64,
-    ) -> Result<Reply, ServerError> {
-        if self.value(key).is_some() {
-            return Ok(Reply::Int(0));
-        }
-        let number = self.raise_counter(fence, proposal)?;
-        self.psetex(key, token, ttl)?;
-        Ok(number)
     }
 
     /// Raises the counter to `proposal`, or by 1 if it has reached that, and returns its new value.

@@ -180,16 +180,8 @@ impl MemoryNode {
         extras: &CommandExtras,
         release: DelayedRelease,
     ) -> Result<(), Fault> {
-        let overridden = None;
-        let holder = None;
-        self.submit_script(
-            now,
-            ticket,
-            command,
-            extras,
-            MemoryScript::of(overridden, Some(release)),
-            holder,
-        )
+        let script = MemoryScript::DelayedRelease(release.replacement);
+        self.submit_script(now, ticket, command, extras, script, None)
     }
 
     /// Does what [`execute`](Self::execute) does, with any script. Values get `holder` behind their

@@ -4,8 +4,8 @@
 //! holder has handed over.
 
 use alloc::string::{String, ToString};
-use alloc::sync::Arc;
 use alloc::vec;
+use core::ops::Deref;
 use core::time::Duration;
 
 use super::clock::between;
@@ -18,7 +18,7 @@ impl Server<'_> {
     /// Runs `RAISE_COUNTER`, `TAKE_OVER`, `FENCED_TAKE_OVER` or `RESTORE`.
     pub(super) fn execute_override(
         &mut self,
-        keys: &[Arc<str>],
+        keys: &[impl Deref<Target = str>],
         intent: &Intent,
         proposal: Option<u64>,
         overridden: Override,
@@ -79,7 +79,7 @@ impl Server<'_> {
     /// Runs `RESTORE`. `replaced` joins the tokens of the keys that count as missing.
     pub(super) fn restore(
         &mut self,
-        keys: &[Arc<str>],
+        keys: &[impl Deref<Target = str>],
         intent: &Intent,
         number: Option<FencingToken>,
         replaced: &str,

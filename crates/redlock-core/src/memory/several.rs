@@ -1,7 +1,7 @@
-//! Executes the intents of a lease on several resources: all keys or none.
+//! Executes the intents of a lease on several resources: all keys or none. The delete and the
+//! extension of a single key do the same, and reply alike.
 
-use alloc::sync::Arc;
-use alloc::vec::Vec;
+use core::ops::Deref;
 
 use super::server::Server;
 use crate::command::{Intent, Reply, ServerError};
@@ -10,11 +10,10 @@ impl Server<'_> {
     /// Runs the script that does the same as the intent with all of these keys.
     pub(super) fn execute_on_all(
         &mut self,
-        keys: &[Arc<str>],
+        keys: &[impl Deref<Target = str>],
         intent: &Intent,
         proposal: Option<u64>,
     ) -> Result<Reply, ServerError> {
-        let holds = |server: &Self, key: &Arc<str>| server.holds(key, intent.token());
         match intent {
             Intent::SetNxPx { token, ttl } | Intent::FencedAcquire { token, ttl, .. } => {
                 // A refusal names the first key that is taken, counted from 1 as in Lua.
@@ -36,19 +35,19 @@ impl Server<'_> {
                 }
                 Ok(reply)
             }
-            Intent::CompareAndDelete { .. } => {
+            Intent::CompareAndDelete { token } => {
                 // Our keys are deleted even if others are lost, but then the reply is 0.
-                let held: Vec<_> = keys.iter().filter(|key| holds(self, key)).collect();
-                if !held.is_empty() {
-                    self.check_writable()?;
+                let holds_all = keys.iter().all(|key| self.holds(key, *token));
+                for key in keys {
+                    if self.holds(key, *token) {
+                        self.check_writable()?;
+                        self.keys.remove(key);
+                    }
                 }
-                for key in &held {
-                    self.keys.remove(key);
-                }
-                Ok(Reply::Int(i64::from(held.len() == keys.len())))
+                Ok(Reply::Int(i64::from(holds_all)))
             }
             Intent::CompareAndPexpire { token, ttl } => {
-                if !keys.iter().all(|key| holds(self, key)) {
+                if !keys.iter().all(|key| self.holds(key, *token)) {
                     return Ok(Reply::Int(0));
                 }
                 for key in keys {
