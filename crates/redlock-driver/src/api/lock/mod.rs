@@ -63,8 +63,6 @@ use crate::wait::AcquireMode;
 #[must_use = "this locks nothing until you call a method such as `run` or `acquire`"]
 pub struct Lock<R> {
     acquirer: Arc<Acquirer<R>>,
-    /// The nodes and settings of the manager.
-    defaults: LeaseSpec,
     /// The first of the resources.
     resource: Arc<str>,
     /// All resources, if there are several.
@@ -535,7 +533,8 @@ impl<R: Runtime> Lock<R> {
 impl<R: Runtime> Lock<R> {
     /// Makes a lock for one resource, with the settings of the manager. An error is kept for the
     /// acquire.
-    pub(crate) fn new(acquirer: Arc<Acquirer<R>>, defaults: LeaseSpec, resource: Arc<str>) -> Self {
+    pub(crate) fn new(acquirer: Arc<Acquirer<R>>, resource: Arc<str>) -> Self {
+        let defaults = acquirer.defaults();
         let builder = defaults.config().to_builder();
         let spec = defaults
             .for_resource(Arc::clone(&resource))
@@ -551,7 +550,6 @@ impl<R: Runtime> Lock<R> {
 
         Self {
             acquirer,
-            defaults,
             resource,
             several: None,
             fencing: None,
@@ -564,16 +562,12 @@ impl<R: Runtime> Lock<R> {
     }
 
     /// Makes a lock for all of these resources together.
-    pub(crate) fn for_all(
-        acquirer: Arc<Acquirer<R>>,
-        defaults: LeaseSpec,
-        mut resources: Vec<Arc<str>>,
-    ) -> Self {
+    pub(crate) fn for_all(acquirer: Arc<Acquirer<R>>, mut resources: Vec<Arc<str>>) -> Self {
         resources.sort_unstable();
         resources.dedup();
 
         let first = resources.first().cloned().unwrap_or_default();
-        let mut lock = Self::new(acquirer, defaults, first);
+        let mut lock = Self::new(acquirer, first);
         if resources.len() == 1 {
             return lock;
         }
@@ -666,7 +660,6 @@ impl<R> Clone for Lock<R> {
     fn clone(&self) -> Self {
         Self {
             acquirer: Arc::clone(&self.acquirer),
-            defaults: self.defaults.clone(),
             resource: Arc::clone(&self.resource),
             several: self.several.clone(),
             fencing: self.fencing.clone(),

@@ -85,7 +85,7 @@ impl<R: Runtime> Lock<R> {
 
     /// The names of the nodes.
     pub(crate) fn nodes(&self) -> &[Arc<str>] {
-        self.defaults.nodes()
+        self.acquirer.defaults().nodes()
     }
 
     pub(crate) fn is_on_cluster(&self) -> bool {

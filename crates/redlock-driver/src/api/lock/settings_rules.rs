@@ -24,11 +24,12 @@ impl<R: Runtime> Lock<R> {
         }
 
         // These belong to the nodes, which all locks of the manager share.
-        NodeSettings::require_same(&config, self.defaults.config())?;
+        let defaults = self.acquirer.defaults();
+        NodeSettings::require_same(&config, defaults.config())?;
 
         let mut spec = LeaseSpec::new(
             Arc::clone(&self.resource),
-            Arc::clone(self.defaults.nodes()),
+            Arc::clone(defaults.nodes()),
             config,
         )?;
         if let Some(resources) = &self.several {

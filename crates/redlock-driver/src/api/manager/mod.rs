@@ -48,9 +48,6 @@ pub struct Manager<R> {
 }
 
 struct ManagerInner<R> {
-    context: Arc<Context<R>>,
-    /// The nodes and settings. Its resource is a placeholder.
-    spec: LeaseSpec,
     acquirer: Arc<Acquirer<R>>,
     /// The managers that are closed with this one.
     dependents: Mutex<Vec<Weak<Context<R>>>>,
@@ -84,11 +81,7 @@ impl<R: Runtime> Manager<R> {
     // With any bound that accepts `&String` too, the compiler cannot infer the type of
     // `lock(name.as_ref())`.
     pub fn lock(&self, resource: impl Into<Arc<str>>) -> Lock<R> {
-        Lock::new(
-            Arc::clone(&self.inner.acquirer),
-            self.inner.spec.clone(),
-            resource.into(),
-        )
+        Lock::new(Arc::clone(&self.inner.acquirer), resource.into())
     }
 
     /// Releases all leases, waits until their keys are deleted, and closes the connections.
@@ -140,11 +133,7 @@ impl<R: Runtime> Manager<R> {
     /// either limit, the acquire fails with [`ConfigError::TooMany`].
     pub fn lock_all(&self, resources: impl IntoIterator<Item: AsRef<str>>) -> Lock<R> {
         let resources = resources.into_iter().map(|name| name.as_ref().into());
-        Lock::for_all(
-            Arc::clone(&self.inner.acquirer),
-            self.inner.spec.clone(),
-            resources.collect(),
-        )
+        Lock::for_all(Arc::clone(&self.inner.acquirer), resources.collect())
     }
 
     /// Makes a lock for one of these resources, whichever is free. Nothing is sent yet.
@@ -219,7 +208,7 @@ impl<R: Runtime> Manager<R> {
     /// that, it looks at each running lease.
     #[must_use]
     pub fn stats(&self) -> Stats {
-        let context = &self.inner.context;
+        let context = self.context();
         let running = context.leases.count();
         context
             .counters
@@ -242,7 +231,7 @@ impl<R: Runtime> Manager<R> {
     /// ```
     #[must_use]
     pub fn oldest_lease_where(&self, predicate: impl Fn(&str) -> bool) -> Option<OldestLease> {
-        self.inner.context.oldest_lease(predicate)
+        self.context().oldest_lease(predicate)
     }
 
     /// Calls `listener` with the resource and each [`Event`] of this manager's leases, such as a
@@ -299,13 +288,13 @@ impl<R: Runtime> Manager<R> {
     /// and adds to the time limits of calls. Its panic is caught. If it owns a clone of the
     /// manager, that is never dropped: call `close`.
     pub fn set_listener(&self, listener: impl Fn(&str, &Event) + Send + Sync + 'static) -> bool {
-        self.inner.context.events.set_listener(Box::new(listener))
+        self.context().events.set_listener(Box::new(listener))
     }
 
     /// The settings with which locks start.
     #[must_use]
     pub fn config(&self) -> &Config {
-        self.inner.spec.config()
+        self.acquirer().defaults().config()
     }
 
     /// Does the same as [`single`](Self::single) on this runtime handle.
@@ -367,12 +356,10 @@ impl<R: Runtime> Manager<R> {
         // This checks the settings once. Each lock replaces the placeholder with its own resource.
         let spec = LeaseSpec::new("resource", names, config)?;
         let context = Arc::new(Context::new(runtime, nodes, counters));
-        let acquirer = Arc::new(Acquirer::new(Arc::clone(&context)));
+        let acquirer = Arc::new(Acquirer::new(context, spec));
 
         Ok(Self {
             inner: Arc::new(ManagerInner {
-                context,
-                spec,
                 acquirer,
                 dependents: Mutex::default(),
             }),
@@ -381,8 +368,8 @@ impl<R: Runtime> Manager<R> {
 
     pub(crate) fn holder_reader(&self, key: Arc<str>) -> HolderReader<R> {
         HolderReader {
-            context: Arc::clone(&self.inner.context),
-            defaults: self.inner.spec.clone(),
+            context: Arc::clone(self.context()),
+            defaults: self.acquirer().defaults().clone(),
             key,
         }
     }
@@ -397,7 +384,7 @@ impl<R: Runtime> Manager<R> {
 
         if self.begin_close(limit).await.is_err() {
             // The runtime has stopped, so no task delivers the last events.
-            self.inner.context.flush_events().await;
+            self.context().flush_events().await;
         }
     }
 
@@ -406,7 +393,7 @@ impl<R: Runtime> Manager<R> {
     fn begin_close(&self, limit: Duration) -> oneshot::Receiver<()> {
         // This begins to release the leases. Each future in `idle` resolves when the last lease of
         // one manager has ended.
-        let mut idle = vec![self.inner.context.leases.close()];
+        let mut idle = vec![self.context().leases.close()];
         self.inner.acquirer.close();
 
         let dependents = lock(&self.inner.dependents).clone();
@@ -414,16 +401,11 @@ impl<R: Runtime> Manager<R> {
         // first.
         let mut contexts: Vec<_> = dependents.iter().rev().filter_map(Weak::upgrade).collect();
         idle.extend(contexts.iter().map(|context| context.leases.close()));
-        contexts.push(Arc::clone(&self.inner.context));
-
+        contexts.push(Arc::clone(self.context()));
         let nodes: Vec<_> = close::all_nodes(&contexts).cloned().collect();
-        let lines: Vec<_> = contexts
-            .iter()
-            .map(|context| Arc::clone(&context.lines))
-            .collect();
 
         // The connections are closed when the task below ends, or is dropped.
-        let own = Arc::clone(&self.inner.context);
+        let own = Arc::clone(self.context());
         let stop_all = DropGuard::new(contexts.clone(), move |to_stop| {
             close::give_up_releases(&own, &to_stop);
             for context in &to_stop {
@@ -431,8 +413,7 @@ impl<R: Runtime> Manager<R> {
             }
         });
 
-        let runtime = self.runtime().clone();
-        let own = Arc::clone(&self.inner.context);
+        let own = Arc::clone(self.context());
         let (sender, closed) = oneshot::channel();
         let finish = async move {
             let settled = async {
@@ -450,9 +431,9 @@ impl<R: Runtime> Manager<R> {
                 close::send_leftover_releases(&own, limit).await;
 
                 // The managers also give up their places in the lines of those that wait for a key.
-                join_all(lines.iter().map(|lines| lines.left(&runtime))).await;
+                join_all(contexts.iter().map(|it| it.lines.left(&own.runtime))).await;
             };
-            close::while_confirmed(&runtime, &contexts, limit, settled).await;
+            close::while_confirmed(&own.runtime, &contexts, limit, settled).await;
             drop(stop_all);
 
             // The caller may be the `drop` of a blocking manager, so this task calls the listener.
@@ -469,7 +450,7 @@ impl<R: Runtime> Manager<R> {
     /// Resolves when [`close`](Self::close) begins.
     #[doc(hidden)]
     pub fn closing(&self) -> impl Future<Output = ()> + Send + 'static + use<R> {
-        self.inner.context.leases.closing().map(drop)
+        self.context().leases.closing().map(drop)
     }
 
     /// Returns until when a worker that can wait should not claim from this queue, because the
@@ -480,7 +461,7 @@ impl<R: Runtime> Manager<R> {
         // In a forked child, a thread of the parent may hold the window's mutex.
         self.check_process().ok()?;
 
-        let end = self.inner.context.end_of_backoff(queue);
+        let end = self.context().end_of_backoff(queue);
         (self.runtime().now() < end).then_some(end)
     }
 
@@ -505,44 +486,48 @@ impl<R: Runtime> Manager<R> {
             let left = dependents.len();
             dependents.reserve(left);
         }
-        dependents.push(Arc::downgrade(&manager.inner.context));
+        dependents.push(Arc::downgrade(manager.context()));
         drop(dependents);
 
         // Read after the push. `close` sets it before it looks for dependents, so one of them sees
         // the other.
-        if self.inner.context.leases.is_closed() {
-            drop(manager.inner.context.leases.close());
-            stop(&manager.inner.context);
+        if self.context().leases.is_closed() {
+            drop(manager.context().leases.close());
+            stop(manager.context());
         }
     }
 
     /// Fails in a forked child of the process that has used the manager.
     pub(crate) fn check_process(&self) -> Result<(), Error> {
-        self.inner.context.check_process()
+        self.context().check_process()
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.inner.context.leases.is_closed()
+        self.context().leases.is_closed()
     }
 
     pub(crate) fn runtime(&self) -> &R {
-        &self.inner.context.runtime
+        &self.context().runtime
     }
 
     pub(crate) fn counters(&self) -> &Counters {
-        &self.inner.context.counters
+        &self.context().counters
     }
 
     pub(crate) fn lines(&self) -> &Arc<Lines> {
-        &self.inner.context.lines
+        &self.context().lines
     }
 
     pub(crate) fn acquirer(&self) -> &Acquirer<R> {
         &self.inner.acquirer
     }
 
+    fn context(&self) -> &Arc<Context<R>> {
+        self.acquirer().context()
+    }
+
     pub(crate) fn nodes(&self) -> &Arc<[Node]> {
-        &self.inner.context.nodes
+        &self.context().nodes
     }
 }
 
@@ -562,7 +547,7 @@ impl<R> Clone for Manager<R> {
 
 impl<R> fmt::Debug for Manager<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let spec = &self.inner.spec;
+        let spec = self.inner.acquirer.defaults();
         f.debug_struct("Manager")
             .field("nodes", spec.nodes())
             .field("config", spec.config())
