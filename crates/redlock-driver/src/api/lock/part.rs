@@ -37,8 +37,24 @@ impl<R: Runtime> Lock<R> {
         self.acquirer.context().pauses(Some(&self.resource))
     }
 
-    /// Counts the time and the error of a call that has tried parts.
-    pub(crate) fn count_call(&self, begun: Instant, error: Option<&Error>) {
+    /// Awaits a call that tries these locks as parts, and counts its time and its error at the manager
+    /// of the first. `error_of` finds the error of a lock in that of the call.
+    pub(crate) async fn counted<T, E>(
+        locks: &[Self],
+        error_of: fn(&mut E) -> &mut Error,
+        call: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        let begun = locks.first().map(|first| (first, first.runtime().now()));
+        let mut acquired = call.await;
+
+        if let Some((first, begun)) = begun {
+            let error = acquired.as_mut().err().map(error_of);
+            first.count_call(begun, error.as_deref());
+        }
+        acquired
+    }
+
+    fn count_call(&self, begun: Instant, error: Option<&Error>) {
         let counters = &self.acquirer.context().counters;
 
         if matches!(error, None | Some(Error::NotAcquired(_))) {

@@ -20,8 +20,8 @@ use redlock_core::{
     QuorumError, Settlement, SettlementStep, quorum,
 };
 
-use super::PartError;
 use super::leases::Leases;
+use super::{PartError, parts};
 use crate::api::lease::Lease;
 use crate::api::lock::Lock;
 use crate::lease::LoggedCauses;
@@ -29,29 +29,27 @@ use crate::request::POLL_INTERVAL;
 use crate::runtime::{Runtime, random_seed, timeout};
 use crate::wait::{AcquireMode, CallClock, Precedence};
 
-/// Acquires the leases of all locks, of which there must be at least one. An acquire that starts
-/// when no time is left to wait uses the mode `without_time`. `is_limit` says that the caller has
-/// set `max_wait`, so that it also ends a wait for replicas.
+/// Acquires the leases of all locks, of which there must be at least one. It waits for the limit of
+/// `mode`, or else for as long as the most patient lock would alone.
 ///
 /// The state of this future is nothing but leases and futures of acquires. So dropping it releases
 /// everything.
 pub(super) async fn acquire_all<R: Runtime>(
     locks: &[Lock<R>],
-    max_wait: Duration,
-    is_limit: bool,
-    without_time: AcquireMode,
+    mode: AcquireMode,
     logged: &LoggedCauses,
 ) -> Result<Leases<R>, PartError> {
     debug_assert!(!locks.is_empty(), "`Locks::check` refuses an empty list");
+    let is_limit = time_limit(mode).is_some();
     let clock = CallClock::start(locks[0].runtime(), locks.iter().map(Lock::pauses), is_limit);
-    let mut call = AcquireAll::new(locks, &clock, max_wait, is_limit, without_time, logged)?;
+    let mut call = AcquireAll::new(locks, &clock, mode, logged)?;
     let mut acquires = FuturesUnordered::new();
     let mut limit = pin!(clock.sleep_until(call.limit()));
     // Set if a part was acquired after the deadline. The acquires of the others must not take
     // another whole timeout then.
     let mut is_late = false;
 
-    let mut step = call.start(max_wait);
+    let mut step = call.start();
     loop {
         match step {
             SettlementStep::Wait => {}
@@ -139,9 +137,8 @@ struct AcquireAll<'a, R: Runtime> {
     /// All instants here are on this clock.
     clock: &'a CallClock<'a, R>,
     deadline: Instant,
-    /// The limit that the caller has set.
-    time_limit: Option<Duration>,
-    without_time: AcquireMode,
+    mode: AcquireMode,
+    max_wait: Duration,
     logged: &'a LoggedCauses,
     settlement: Settlement,
     /// The lease of each part that is acquired.
@@ -152,13 +149,8 @@ struct AcquireAll<'a, R: Runtime> {
     running: BTreeSet<usize>,
     /// When the acquires of `unstarted` stop trying.
     try_until: Instant,
-    last_failure: Option<FailedPart>,
-}
-
-/// A part that was refused or has expired.
-struct FailedPart {
-    part: usize,
-    error: Error,
+    /// The last part that was refused or has expired.
+    last_failure: Option<PartError>,
 }
 
 impl<'a, R: Runtime> AcquireAll<'a, R> {
@@ -166,9 +158,7 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
     fn new(
         locks: &'a [Lock<R>],
         clock: &'a CallClock<'a, R>,
-        max_wait: Duration,
-        is_limit: bool,
-        without_time: AcquireMode,
+        mode: AcquireMode,
         logged: &'a LoggedCauses,
     ) -> Result<Self, PartError> {
         let first = &locks[0];
@@ -179,6 +169,7 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
         let mut order: Vec<usize> = (0..locks.len()).collect();
         order.sort_by_key(|part| locks[*part].sort_key());
 
+        let max_wait = mode.limit().unwrap_or_else(|| max_retry_time(locks));
         let begun = clock.begun();
         let deadline = begun.saturating_add(max_wait);
         let seed = random_seed(first.runtime())
@@ -190,8 +181,8 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
             order,
             clock,
             deadline,
-            time_limit: is_limit.then_some(max_wait),
-            without_time,
+            mode,
+            max_wait,
             logged,
             leases: locks.iter().map(|_| None).collect(),
             unstarted: VecDeque::new(),
@@ -203,16 +194,15 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
 
     /// Returns when a late call must end: one operation timeout after its deadline.
     fn limit(&self) -> Instant {
-        let configs = self.locks.iter().filter_map(|lock| lock.config().ok());
-        let timeout = configs.map(Config::operation_timeout).max();
+        let timeout = configs(self.locks).map(Config::operation_timeout).max();
 
         self.deadline.saturating_add(timeout.unwrap_or_default())
     }
 
     /// Returns the first step. If a resource is known to be in use, a caller that may wait acquires
     /// the locks one after the other.
-    fn start(&mut self, max_wait: Duration) -> SettlementStep {
-        let may_wait = !max_wait.is_zero();
+    fn start(&mut self) -> SettlementStep {
+        let may_wait = !self.max_wait.is_zero();
         if may_wait {
             for lock in self.locks {
                 let precedence = lock.try_continue_series(lock.runtime().now());
@@ -270,18 +260,18 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
         let lock = &self.locks[self.order[rank]];
         let now = self.clock.now();
 
-        let mode = if now < self.try_until {
-            AcquireMode::Within(self.try_until.saturating_since(now))
-        } else {
-            // The error must not report a wait that has not happened.
-            self.without_time
+        // Without time left, the error must not report a wait that has not happened.
+        let mode = match self.mode {
+            _ if now < self.try_until => AcquireMode::Within(self.try_until.saturating_since(now)),
+            AcquireMode::Attempts if self.max_wait.is_zero() => AcquireMode::Attempts,
+            _ => AcquireMode::Once,
         };
 
         // Each manager has a clock of its own, so the start of the call is converted.
         let elapsed = now.saturating_since(self.clock.begun());
         let begun = lock.runtime().now().saturating_sub(elapsed);
 
-        let acquire = lock.acquire_part(mode, self.time_limit, begun, self.logged);
+        let acquire = lock.acquire_part(mode, time_limit(self.mode), begun, self.logged);
         async move { (rank, acquire.await) }
     }
 
@@ -300,7 +290,7 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
                 Ok(self.settlement.acquired(self.clock.now(), rank))
             }
             Err(error @ Error::NotAcquired(_)) => {
-                self.last_failure = Some(FailedPart { part, error });
+                self.last_failure = Some(self.error(part, error));
                 Ok(self.settlement.refused(self.clock.now(), rank))
             }
             // Any other error would come again after a wait, so the call fails.
@@ -311,7 +301,7 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
     /// Notes that a lease has ended before all were acquired, and returns the next step.
     fn on_expired(&mut self, part: usize) -> SettlementStep {
         let error = expired(&self.locks[part]);
-        self.last_failure = Some(FailedPart { part, error });
+        self.last_failure = Some(self.error(part, error));
 
         let earlier_parts = self.order.iter().take_while(|other| **other != part);
         let rank = earlier_parts.count();
@@ -322,8 +312,8 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
 
     /// Returns the error of a call whose time is over.
     fn take_error(&mut self) -> PartError {
-        if let Some(FailedPart { part, error }) = self.last_failure.take() {
-            return self.error(part, error);
+        if let Some(failure) = self.last_failure.take() {
+            return failure;
         }
 
         // No part was refused, so the first has come too late to acquire the others.
@@ -340,6 +330,27 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
 /// timeout, so without this, a set of 20,000 locks fails at a round trip of 150 ms.
 const MAX_ACQUIRES: usize = 512;
 
+/// Returns the limit that the caller has set, which also ends a wait for replicas. Zero only asks for
+/// one attempt.
+fn time_limit(mode: AcquireMode) -> Option<Duration> {
+    mode.limit().filter(|limit| !limit.is_zero())
+}
+
+/// Returns the longest time that one of the locks would pause between all its attempts.
+pub(super) fn max_retry_time<R: Runtime>(locks: &[Lock<R>]) -> Duration {
+    let times = configs(locks).map(|config| {
+        let max_pause = config.retry_delay().saturating_mul(3) / 2;
+        max_pause.saturating_mul(config.attempts().get() - 1)
+    });
+
+    times.max().unwrap_or_default()
+}
+
+/// Returns the settings of each lock whose settings are valid.
+fn configs<R: Runtime>(locks: &[Lock<R>]) -> impl Iterator<Item = &Config> {
+    locks.iter().filter_map(|lock| lock.config().ok())
+}
+
 /// Makes a settlement that holds some leases for a `retry_delay` while others are missing, and
 /// never longer than a tenth of the shortest ttl, so that enough of it is left.
 fn settlement<R: Runtime>(
@@ -348,15 +359,10 @@ fn settlement<R: Runtime>(
     end: Instant,
     seed: u64,
 ) -> Settlement {
-    let configs = || locks.iter().filter_map(|lock| lock.config().ok());
-    let retry_delay = configs()
-        .map(|config| config.retry_delay())
-        .max()
-        .unwrap_or_default();
-    let shortest_ttl = configs()
-        .map(|config| config.ttl().as_duration())
-        .min()
-        .unwrap_or_default();
+    let retry_delays = configs(locks).map(Config::retry_delay);
+    let retry_delay = retry_delays.max().unwrap_or_default();
+    let ttls = configs(locks).map(|config| config.ttl().as_duration());
+    let shortest_ttl = ttls.min().unwrap_or_default();
 
     // The settlement lengthens this time by up to a half, which gives a tenth of the ttl.
     let max_hold = shortest_ttl / 15;
@@ -378,7 +384,7 @@ fn hold_together<R: Runtime>(leases: &mut Vec<Option<Lease<R>>>) -> Result<Lease
     // The settlement is done, so each part has a lease, and `flatten` keeps their numbers.
     let held = Leases::new(leases.drain(..).flatten().collect());
 
-    match held.first_end() {
+    match parts::first_end(held.iter()) {
         Some((part, left)) if left.is_zero() => {
             leases.extend(held.into_iter().map(Some));
             leases[part] = None;

@@ -173,11 +173,6 @@ impl<R: Runtime> Leases<R> {
 
         parts::run_result(done, self.release().await)
     }
-
-    /// The part that ends first, and how long it is still held.
-    pub(super) fn first_end(&self) -> Option<(usize, Duration)> {
-        parts::first_end(self.iter())
-    }
 }
 
 impl<R: Runtime> Index<usize> for Leases<R> {

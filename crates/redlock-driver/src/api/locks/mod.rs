@@ -15,6 +15,7 @@ use std::{fmt, slice};
 use redlock_core::{AlreadyHeld, ConfigError, Error, printable};
 use thiserror::Error as ThisError;
 
+use self::acquire_all::{acquire_all, max_retry_time};
 pub use self::any::AnyLock;
 pub use self::leases::Leases;
 use crate::api::lock::Lock;
@@ -88,33 +89,20 @@ impl<R: Runtime> Locks<R> {
     /// [`Error::Config`]: redlock_core::Error::Config
     /// [`Error::FencingUnsupported`]: redlock_core::Error::FencingUnsupported
     pub async fn acquire(&self) -> Result<Leases<R>, PartError> {
-        let max_wait = self.max_retry_time();
         let logged = LoggedCauses::default();
-        let is_limit = false;
-        let make_try = |next: Try| {
-            let without_time = if max_wait.is_zero() {
-                next.mode()
-            } else {
-                AcquireMode::Once
-            };
-            self.acquire_in(max_wait, is_limit, without_time, &logged)
-        };
+        let make_try = |next: Try| self.acquire_in(next.mode(), &logged);
 
         // A call that waits in a line has settled a split vote there.
         let contended = |failed: &PartError| match self.parts.get(failed.part) {
-            Some(part) if max_wait.is_zero() => slice::from_ref(part),
+            Some(part) if max_retry_time(&self.parts).is_zero() => slice::from_ref(part),
             _ => &[],
         };
         let call = Repeated {
             locks: &self.parts,
             stall_limit: Duration::ZERO,
         };
-        self.counted(call.run(
-            |failed: &mut PartError| &mut failed.error,
-            contended,
-            make_try,
-        ))
-        .await
+        let call = call.run(PartError::error_mut, contended, make_try);
+        Lock::counted(&self.parts, PartError::error_mut, call).await
     }
 
     /// Acquires all leases with one attempt for each.
@@ -141,51 +129,19 @@ impl<R: Runtime> Locks<R> {
     /// As for [`acquire`](Self::acquire).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Leases<R>, PartError> {
         let logged = LoggedCauses::default();
-        let is_limit = !patience.is_zero();
-        self.counted(self.acquire_in(patience, is_limit, AcquireMode::Once, &logged))
-            .await
+        let call = self.acquire_in(AcquireMode::Within(patience), &logged);
+        Lock::counted(&self.parts, PartError::error_mut, call).await
     }
 
-    /// Returns the longest time that one of the locks would pause between all its attempts.
-    fn max_retry_time(&self) -> Duration {
-        let configs = self.parts.iter().filter_map(|lock| lock.config().ok());
-        let times = configs.map(|config| {
-            let max_pause = config.retry_delay().saturating_mul(3) / 2;
-            max_pause.saturating_mul(config.attempts().get() - 1)
-        });
-
-        times.max().unwrap_or_default()
-    }
-
-    /// Counts the time and the error of a call at the manager of the first lock.
-    async fn counted(
-        &self,
-        call: impl Future<Output = Result<Leases<R>, PartError>>,
-    ) -> Result<Leases<R>, PartError> {
-        let begun = self
-            .parts
-            .first()
-            .map(|first| (first, first.runtime().now()));
-        let acquired = call.await;
-
-        if let Some((first, begun)) = begun {
-            first.count_call(begun, acquired.as_ref().err().map(|failed| &failed.error));
-        }
-        acquired
-    }
-
-    /// Checks the locks, and acquires all of them. A part that has no time left to wait is acquired
-    /// in the mode `without_time`.
+    /// Checks the locks, and acquires all of them.
     async fn acquire_in(
         &self,
-        max_wait: Duration,
-        is_limit: bool,
-        without_time: AcquireMode,
+        mode: AcquireMode,
         logged: &LoggedCauses,
     ) -> Result<Leases<R>, PartError> {
         let call = pin!(async {
             self.check()?;
-            acquire_all::acquire_all(&self.parts, max_wait, is_limit, without_time, logged).await
+            acquire_all(&self.parts, mode, logged).await
         });
 
         cooperative(call).await
@@ -318,6 +274,10 @@ impl PartError {
             resource: resource.into(),
             error,
         }
+    }
+
+    const fn error_mut(&mut self) -> &mut Error {
+        &mut self.error
     }
 }
 
