@@ -127,18 +127,13 @@ impl<R: Runtime> HolderReader<R> {
 
     /// Sends the `SET` of a trial, and records its reply. Returns the script if the trial goes on.
     async fn try_set(&self, trial: &NodeTrial, deadline: Instant) -> Option<Request> {
-        let Context {
-            runtime,
-            nodes,
-            leases,
-            ..
-        } = &*self.context;
-        if !nodes[trial.node].abilities().supports_trials || leases.is_closed() {
+        let context = &self.context;
+        if !context.nodes[trial.node].abilities().supports_trials || context.leases.is_closed() {
             return None;
         }
 
         let mut token = [0; Token::LEN];
-        if let Err(error) = runtime.fill_with_random(&mut token) {
+        if let Err(error) = context.runtime.fill_with_random(&mut token) {
             let cause = Cause::described(CauseKind::Unreachable, error.to_string());
             self.record(trial, Asked::Set, &Err(Fault::NotExecuted(cause)));
             return None;
@@ -189,7 +184,7 @@ impl<R: Runtime> HolderReader<R> {
         let mut reply = self.send(node, request).await;
 
         // If a connection turns out to be dead, an acquire is repeated too, with a new token.
-        if matches!(&reply, Some(Err(fault)) if fault.cause().kind() == CauseKind::Stale) {
+        if matches!(&reply, Err(fault) if fault.cause().kind() == CauseKind::Stale) {
             let repetition = Request {
                 token: request.token.map(|token| token.for_attempt(1)),
                 ..request.clone()
@@ -197,7 +192,7 @@ impl<R: Runtime> HolderReader<R> {
             reply = self.send(node, &repetition).await;
         }
 
-        reply.unwrap_or_else(|| Err(Fault::Unknown(Cause::new(CauseKind::Timeout))))
+        reply
     }
 
     fn record(&self, trial: &NodeTrial, asked: Asked, reply: &Result<Reply, Fault>) {

@@ -29,37 +29,34 @@ pub(crate) struct HolderReader<R> {
 }
 
 impl<R: Runtime> HolderReader<R> {
-    /// Runs `read` in a task of the runtime, so that this future may be polled anywhere. Dropping
-    /// it ends the task.
+    /// Checks that the key can be read at all nodes, and runs `read` in a task of the runtime, so that
+    /// this future may be polled anywhere. Dropping it ends the task.
     pub(crate) async fn in_task<F>(self, read: impl FnOnce(Self) -> F) -> HolderResult
     where
         F: Future<Output = HolderResult> + Send + 'static,
     {
-        cooperative(pin!(self.check_and_spawn(read))).await
-    }
+        let call = pin!(async {
+            self.context.check_process()?;
+            if self.key.is_empty() {
+                return Err(ConfigError::Empty { field: "resource" }.into());
+            }
+            LeaseSpec::check_name_bytes(self.key.len())?;
+            for node in self.context.nodes.iter() {
+                node.abilities().require_holders("holder")?;
+            }
 
-    /// Checks that the key can be read at all nodes, spawns `read`, and waits for its result.
-    async fn check_and_spawn<F>(self, read: impl FnOnce(Self) -> F) -> HolderResult
-    where
-        F: Future<Output = HolderResult> + Send + 'static,
-    {
-        self.context.check_process()?;
-        if self.key.is_empty() {
-            return Err(ConfigError::Empty { field: "resource" }.into());
-        }
-        LeaseSpec::check_name_bytes(self.key.len())?;
-        for node in self.context.nodes.iter() {
-            node.abilities().require_holders("holder")?;
-        }
+            let runtime = self.context.runtime.clone();
+            let task =
+                fork::spawn_until_dropped(&runtime, read(self)).map_err(|_| Error::NoRuntime)?;
 
-        let runtime = self.context.runtime.clone();
-        let task = fork::spawn_until_dropped(&runtime, read(self)).map_err(|_| Error::NoRuntime)?;
+            match fork::in_this_process(task).await {
+                Some(Ok(result)) => result,
+                // The runtime has dropped the task, or the process has forked.
+                Some(Err(_)) | None => Err(Error::NoRuntime),
+            }
+        });
 
-        match fork::in_this_process(task).await {
-            Some(Ok(result)) => result,
-            // The runtime has dropped the task, or the process has forked.
-            Some(Err(_)) | None => Err(Error::NoRuntime),
-        }
+        cooperative(call).await
     }
 
     /// Asks all nodes, and returns as soon as the missing replies cannot change the result.
@@ -144,13 +141,10 @@ impl<R: Runtime> HolderReader<R> {
             .saturating_add(self.defaults.config().operation_timeout())
     }
 
-    /// Sends a request. Returns `None` if there is no reply by its deadline.
-    pub(super) async fn send(
-        &self,
-        node: &Node,
-        request: &Request,
-    ) -> Option<Result<Reply, Fault>> {
-        send_until_deadline(&self.context.runtime, node, request).await
+    /// Sends a request. It fails with a timeout if there is no reply by its deadline.
+    pub(super) async fn send(&self, node: &Node, request: &Request) -> Result<Reply, Fault> {
+        let reply = send_until_deadline(&self.context.runtime, node, request).await;
+        reply.unwrap_or_else(|| Err(Fault::Unknown(Cause::new(CauseKind::Timeout))))
     }
 
     /// Sends a `GET` to one node, and returns who has the key there.
@@ -159,11 +153,8 @@ impl<R: Runtime> HolderReader<R> {
         node: &Node,
         request: &Request,
     ) -> Result<Option<Holder>, Cause> {
-        let reply = match self.send(node, request).await {
-            Some(Ok(reply)) => reply,
-            Some(Err(fault)) => return Err(fault.cause().clone()),
-            None => return Err(Cause::new(CauseKind::Timeout)),
-        };
+        let reply = self.send(node, request).await;
+        let reply = reply.map_err(|fault| fault.cause().clone())?;
 
         match reply {
             Reply::Nil => Ok(None),
@@ -176,10 +167,7 @@ impl<R: Runtime> HolderReader<R> {
     }
 
     fn check_open(&self) -> Result<(), Error> {
-        if self.context.leases.is_closed() {
-            Err(Error::Closed)
-        } else {
-            Ok(())
-        }
+        let is_open = !self.context.leases.is_closed();
+        is_open.ok_or(Error::Closed)
     }
 }

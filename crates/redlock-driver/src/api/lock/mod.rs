@@ -20,6 +20,7 @@ use self::acquire::{Acquirer, Call};
 use self::repeat::Repeated;
 use self::repeat_rules::Try;
 use self::settings_rules::always_fenced;
+pub(super) use self::settings_rules::no_resource;
 use crate::api::lease::{Lease, RunError};
 use crate::lease::LoggedCauses;
 use crate::runtime::{Runtime, cooperative_if};

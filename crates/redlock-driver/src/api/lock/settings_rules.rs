@@ -19,8 +19,7 @@ impl<R: Runtime> Lock<R> {
         let nodes = &self.acquirer.context().nodes;
         let config = self.builder.clone().build()?.for_store(store_of(nodes));
         if self.resources().is_empty() {
-            let field = "the number of resources";
-            return Err(ConfigError::Zero { field }.into());
+            return Err(no_resource());
         }
 
         // These belong to the nodes, which all locks of the manager share.
@@ -112,6 +111,12 @@ impl<R: Runtime> Lock<R> {
             }),
         }
     }
+}
+
+/// Returns the error for an empty list of resources.
+pub(crate) fn no_resource() -> Error {
+    let field = "the number of resources";
+    ConfigError::Zero { field }.into()
 }
 
 /// Adds a fencing token that the node makes without a counter. The name of the counter only has to

@@ -19,10 +19,10 @@ use foldhash::quality::FixedState;
 use futures_util::future::{Either, maybe_done, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use redlock_core::{Config, ConfigError, Error, Instant, NotAcquired, NotAcquiredReason};
+use redlock_core::{Config, Error, Instant, NotAcquired, NotAcquiredReason};
 
 use crate::api::lease::Lease;
-use crate::api::lock::Lock;
+use crate::api::lock::{Lock, no_resource};
 use crate::lease::LoggedCauses;
 use crate::runtime::Runtime;
 use crate::wait::{
@@ -41,13 +41,6 @@ pub(super) struct Choice<'a, R> {
     pub(super) clock: CallClock<'a, R>,
     pub(super) seed: u64,
     pub(super) logged: &'a LoggedCauses,
-}
-
-/// The result of trying the resources one after the other.
-enum FirstPass<R: Runtime> {
-    Acquired(Lease<R>),
-    /// There are no failures if each resource was skipped.
-    Failed(Failures),
 }
 
 /// A lease that an attempt of a search has acquired.
@@ -69,10 +62,9 @@ impl<R: Runtime> Choice<'_, R> {
                 precedence == Precedence::Others
             });
 
-            return match self.try_each(locks).await? {
-                FirstPass::Acquired(lease) => Ok(lease),
-                FirstPass::Failed(failures) => Err(failures.into_error()),
-            };
+            let mut failures = Failures::default();
+            let lease = self.try_each(locks, &mut failures).await?;
+            return lease.ok_or_else(|| failures.into_error());
         }
 
         let acquired = if self.locks.len() <= MAX_LINES {
@@ -90,12 +82,15 @@ impl<R: Runtime> Choice<'_, R> {
 
     /// Makes one attempt after the other, so that it never has a resource that it does not need. A
     /// caller that waits spends half of its time on that at most, and skips resources for which
-    /// others wait.
-    async fn try_each(&self, locks: Vec<&Lock<R>>) -> Result<FirstPass<R>, Error> {
+    /// others wait. A resource that is skipped adds nothing to `failures`.
+    async fn try_each(
+        &self,
+        locks: Vec<&Lock<R>>,
+        failures: &mut Failures,
+    ) -> Result<Option<Lease<R>>, Error> {
         let max_wait = self.max_wait();
         let will_wait = !max_wait.is_zero();
 
-        let mut failures = Failures::default();
         for lock in locks {
             if will_wait {
                 let precedence = lock.try_continue_series(self.clock.begun());
@@ -105,7 +100,7 @@ impl<R: Runtime> Choice<'_, R> {
             }
 
             let failure = match self.acquire_part(lock, AcquireMode::Once).await {
-                Ok(lease) => return Ok(FirstPass::Acquired(lease)),
+                Ok(lease) => return Ok(Some(lease)),
                 Err(Error::NotAcquired(failure)) => failure,
                 Err(error) => return Err(error),
             };
@@ -118,17 +113,17 @@ impl<R: Runtime> Choice<'_, R> {
             }
         }
 
-        Ok(FirstPass::Failed(failures))
+        Ok(None)
     }
 
     /// Acquires one of a few resources. It waits in the line of each, in order with all other
     /// callers, and keeps the first lease. Waiting in all lines would acquire each resource that is
     /// free, so it first tries them one by one.
     async fn wait_for_each(&self) -> Result<Lease<R>, Error> {
-        let first_failure = match self.try_each(self.shuffled()).await? {
-            FirstPass::Acquired(lease) => return Ok(lease),
-            FirstPass::Failed(failures) => failures.reported,
-        };
+        let mut first_failures = Failures::default();
+        if let Some(lease) = self.try_each(self.shuffled(), &mut first_failures).await? {
+            return Ok(lease);
+        }
 
         // If each caller waited in the line of each resource, the cost would be callers times
         // resources. So only the earliest callers of the pool (its *front*) do. A caller that has
@@ -168,7 +163,7 @@ impl<R: Runtime> Choice<'_, R> {
         // If the first attempts have used up the caller's time, these acquires could overrun it, so
         // `limit` ends them. Otherwise they end in time by themselves. If each resource was
         // skipped, there is no failure to report yet, so they also run to their end.
-        match first_failure {
+        match first_failures.reported {
             Some(failure) if self.clock.elapsed() > self.max_wait() => {
                 match select(pin!(self.limit()), pin!(first_lease)).await {
                     Either::Left(_) => Err(failure.into()),
@@ -323,7 +318,7 @@ impl<R: Runtime> Choice<'_, R> {
         };
 
         if let Some(line) = self.line() {
-            found.lease.enter_pool_series(line, load);
+            found.lease.inner().enter_pool_series(line, load);
         }
         found.lease
     }
@@ -439,11 +434,4 @@ impl Failures {
     fn into_error(self) -> Error {
         self.reported.map_or_else(no_resource, Error::from)
     }
-}
-
-pub(super) fn no_resource() -> Error {
-    ConfigError::Zero {
-        field: "the number of resources",
-    }
-    .into()
 }
