@@ -41,6 +41,13 @@ impl NodeSupport {
             .all(|node| node.abilities().supports_several_resources)
     }
 
+    /// Whether a node refuses fencing tokens that follow the clock.
+    pub(crate) fn refuses_fencing_by_clock(&self) -> bool {
+        self.nodes
+            .iter()
+            .any(|node| node.abilities().refuses_fencing_by_clock)
+    }
+
     /// Fails unless all nodes can run the scripts of this feature.
     pub(crate) fn require_redis(&self, feature: &'static str) -> Result<(), ConfigError> {
         let nodes = &self.nodes;

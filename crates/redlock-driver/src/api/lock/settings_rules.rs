@@ -128,12 +128,7 @@ pub(super) fn always_fenced(
     // Such a token does not follow the clock, so a lock that asks for that gets an error on etcd,
     // whose cluster is one node, and no token on other transports.
     if spec.config().fencing_by_clock() {
-        let is_refused = acquirer
-            .context()
-            .nodes
-            .iter()
-            .any(|node| node.abilities().refuses_fencing_by_clock);
-        return if is_refused {
+        return if acquirer.support().refuses_fencing_by_clock() {
             Err(FencingUnsupported { nodes: 1 }.into())
         } else {
             Ok(spec)

@@ -142,7 +142,7 @@ impl<R: Runtime> Manager<R> {
         let nodes = Arc::clone(self.nodes());
         let deadline = runtime.now().saturating_add(limit);
         let operation_timeout = self.config().operation_timeout();
-        let leases = TrialLeases::new(&runtime, &nodes, limit, trial, by_clock)?;
+        let leases = TrialLeases::new(self, limit, deadline, trial, by_clock)?;
         let keys: Vec<_> = nodes
             .iter()
             .map(|_| trial.key())
@@ -156,7 +156,7 @@ impl<R: Runtime> Manager<R> {
                 .iter()
                 .zip(keys)
                 .map(|(node, key)| examine_node(&runtime, node, key, deadline, operation_timeout));
-            let (queried, tried) = join(join_all(queries), leases.hold(&runtime, deadline)).await;
+            let (queried, tried) = join(join_all(queries), leases.hold()).await;
             let (mut facts, findings): (Vec<_>, Vec<_>) = queried.into_iter().unzip();
 
             // What sentinels report is known only while the node is connected to them, so it is
@@ -185,13 +185,12 @@ impl<R: Runtime> Manager<R> {
     fn trial_fences_by_clock(&self, trial: &Trial) -> Result<bool, FencingUnsupported> {
         let nodes = self.nodes();
         let unsupported = FencingUnsupported { nodes: nodes.len() };
-        let refuses_clock = nodes
-            .iter()
-            .any(|node| node.abilities().refuses_fencing_by_clock);
+        let support = self.acquirer().support();
+        let refuses_clock = support.refuses_fencing_by_clock();
 
         // On several nodes, the client always proposes a number, as an extra of its command.
         if nodes.len() > 1 {
-            if trial.has_fencing() && !nodes.iter().all(Node::supports_extras) {
+            if trial.has_fencing() && !support.supports_extras() {
                 return Err(unsupported);
             }
             return Ok(!refuses_clock);
@@ -313,20 +312,6 @@ fn call(
     Some(async { query::call(connection.await?, command).await })
 }
 
-/// Names the commands of a lease that the server of `key` does not have, if it finds any in time.
-async fn missing_commands(
-    runtime: &impl Runtime,
-    deadline: Instant,
-    node: &Node,
-    key: &str,
-) -> Option<String> {
-    let connection = node.open(key)?;
-    let ask = async { Ok(query::missing_commands(connection.await?).await) };
-
-    let missing = within(runtime, deadline, ask).await.ok()?;
-    (!missing.is_empty()).then(|| missing.join(", "))
-}
-
 async fn within<T>(
     runtime: &impl Runtime,
     deadline: Instant,
@@ -344,6 +329,8 @@ struct TrialLeases<R> {
     key: Arc<str>,
     has_fencing: bool,
     ttl: Duration,
+    runtime: R,
+    deadline: Instant,
 }
 
 /// A node, and a manager that has only that node.
@@ -362,9 +349,9 @@ struct BegunTrial<R: Runtime> {
 impl<R: Runtime> TrialLeases<R> {
     /// Makes a manager for each node, with times that fit into `limit`. Nothing is sent yet.
     fn new(
-        runtime: &R,
-        nodes: &[Node],
+        manager: &Manager<R>,
         limit: Duration,
+        deadline: Instant,
         trial: &Trial,
         by_clock: bool,
     ) -> Result<Self, Error> {
@@ -381,8 +368,9 @@ impl<R: Runtime> TrialLeases<R> {
             .fencing_by_clock(by_clock)
             .build()?;
 
+        let runtime = manager.runtime().clone();
         let mut trial_nodes = Vec::new();
-        for node in nodes {
+        for node in manager.nodes().iter() {
             let node = node.build_for_trials();
             let manager = Manager::new(runtime.clone(), [node.clone()].into(), config.clone())?;
             trial_nodes.push(TrialNode { node, manager });
@@ -393,56 +381,44 @@ impl<R: Runtime> TrialLeases<R> {
             key: key.into(),
             has_fencing: trial.has_fencing(),
             ttl,
+            runtime,
+            deadline,
         })
     }
 
     /// Acquires the leases, and releases them when all nodes have replied.
-    async fn hold(&self, runtime: &R, deadline: Instant) -> Vec<Tried> {
-        let acquires = self
-            .nodes
-            .iter()
-            .map(|at| self.begin_at(runtime, deadline, at));
+    async fn hold(&self) -> Vec<Tried> {
+        let acquires = self.nodes.iter().map(|at| self.begin_at(at));
         let begun = join_all(acquires).await;
 
         let ends = begun
             .into_iter()
             .zip(&self.nodes)
-            .map(|(trials, at)| self.end_at(runtime, deadline, &at.node, trials));
+            .map(|(trials, at)| self.end_at(&at.node, trials));
         join_all(ends).await
     }
 
     /// Acquires a lease at each primary of one node. Fails if the primaries cannot be found.
-    async fn begin_at(
-        &self,
-        runtime: &R,
-        deadline: Instant,
-        at: &TrialNode<R>,
-    ) -> Result<Vec<BegunTrial<R>>, Cause> {
+    async fn begin_at(&self, at: &TrialNode<R>) -> Result<Vec<BegunTrial<R>>, Cause> {
         let find_keys = at.node.key_for_each_primary(Trial::keys_like(&self.key));
-        let keys = within(runtime, deadline, find_keys).await?;
+        let keys = within(&self.runtime, self.deadline, find_keys).await?;
 
         let trials = keys.into_iter().map(|key| async move {
-            let acquire = self.acquire(&at.node, &at.manager, &key);
-            let lease = timeout::timeout_at(runtime, deadline, acquire).await;
+            let acquire = self.acquire(at, &key);
+            let lease = self.in_time(acquire).await;
             BegunTrial { key, lease }
         });
         Ok(join_all(trials).await)
     }
 
     /// Ends the trials of one node, and returns the first that has not succeeded, if any.
-    async fn end_at(
-        &self,
-        runtime: &R,
-        deadline: Instant,
-        node: &Node,
-        trials: Result<Vec<BegunTrial<R>>, Cause>,
-    ) -> Tried {
+    async fn end_at(&self, node: &Node, trials: Result<Vec<BegunTrial<R>>, Cause>) -> Tried {
         let trials = match trials {
             Ok(trials) => trials,
             Err(cause) => return Tried::Failed(Operation::Acquire, cause),
         };
 
-        let end = |trial| self.end(runtime, deadline, node, trial);
+        let end = |trial| self.end(node, trial);
         let results = join_all(trials.into_iter().map(end)).await;
 
         let failure = results.into_iter().find(|tried| *tried != Tried::Held);
@@ -450,16 +426,10 @@ impl<R: Runtime> TrialLeases<R> {
     }
 
     /// Extends and releases the lease of one trial, and deletes its fencing counter.
-    async fn end(
-        &self,
-        runtime: &R,
-        deadline: Instant,
-        node: &Node,
-        trial: BegunTrial<R>,
-    ) -> Tried {
+    async fn end(&self, node: &Node, trial: BegunTrial<R>) -> Tried {
         let BegunTrial { key, lease } = trial;
         let mut tried = match lease {
-            Some(Ok(lease)) => self.extend_and_release(runtime, deadline, lease).await,
+            Some(Ok(lease)) => self.extend_and_release(lease).await,
             Some(Err(tried)) => tried,
             None => Tried::Failed(
                 Operation::Acquire,
@@ -470,7 +440,7 @@ impl<R: Runtime> TrialLeases<R> {
         // The error of a script does not name the command that the server lacks.
         if let Tried::Failed(_, cause) = &mut tried
             && cause.problem() == Problem::NotInScripts
-            && let Some(missing) = missing_commands(runtime, deadline, node, &key).await
+            && let Some(missing) = self.missing_commands(node, &key).await
         {
             *cause = cause.clone().and(format!(" (the server lacks {missing})"));
         }
@@ -479,10 +449,24 @@ impl<R: Runtime> TrialLeases<R> {
             && let Some(delete) = call(node, &key, cmd("DEL").arg(&*fence))
         {
             // If this fails, the counter expires with its ttl.
-            let _ = timeout::timeout_at(runtime, deadline, delete).await;
+            let _ = self.in_time(delete).await;
         }
 
         tried
+    }
+
+    /// Names the commands of a lease that the server of `key` does not have, if it finds any in time.
+    async fn missing_commands(&self, node: &Node, key: &str) -> Option<String> {
+        let connection = node.open(key)?;
+        let ask = async { Some(query::missing_commands(connection.await.ok()?).await) };
+
+        let missing = self.in_time(ask).await??;
+        (!missing.is_empty()).then(|| missing.join(", "))
+    }
+
+    /// Returns the output of a step, or `None` if the deadline comes first.
+    fn in_time<F: Future>(&self, step: F) -> impl Future<Output = Option<F::Output>> {
+        timeout::timeout_at(&self.runtime, self.deadline, step)
     }
 
     /// Returns the counter for the fencing tokens of a key.
@@ -491,12 +475,8 @@ impl<R: Runtime> TrialLeases<R> {
     }
 
     /// Acquires one trial lease. With fencing, it makes sure that the counter expires.
-    async fn acquire(
-        &self,
-        node: &Node,
-        manager: &Manager<R>,
-        key: &str,
-    ) -> Result<Lease<R>, Tried> {
+    async fn acquire(&self, at: &TrialNode<R>, key: &str) -> Result<Lease<R>, Tried> {
+        let TrialNode { node, manager } = at;
         let failed = |error| failed(Operation::Acquire, error);
         let lock = manager.lock(key);
         let Some(fence) = &self.fence(key) else {
@@ -535,9 +515,9 @@ impl<R: Runtime> TrialLeases<R> {
     }
 
     /// Extends a lease, and releases it even if that fails.
-    async fn extend_and_release(&self, runtime: &R, deadline: Instant, lease: Lease<R>) -> Tried {
-        let extended = timeout::timeout_at(runtime, deadline, lease.extend(self.ttl)).await;
-        let released = timeout::timeout_at(runtime, deadline, lease.release()).await;
+    async fn extend_and_release(&self, lease: Lease<R>) -> Tried {
+        let extended = self.in_time(lease.extend(self.ttl)).await;
+        let released = self.in_time(lease.release()).await;
 
         // A key that stays is worse than one that cannot be extended, so the release is checked
         // first.
