@@ -18,7 +18,6 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::future::{join, join_all};
-use redis::cmd;
 use redlock_core::{
     Cause, CauseKind, Config, Error, Fault, FencingUnsupported, Instant, NotAcquired, Operation,
     Outcome, Problem, Renewal,
@@ -302,14 +301,12 @@ async fn query_servers<R: Runtime>(
 }
 
 /// Sends a command on `key`. Returns `None` if the node is not a Redis server.
-fn call(
-    node: &Node,
-    key: &str,
-    command: &redis::Cmd,
-) -> Option<impl Future<Output = Result<(), Cause>> + Send + 'static + use<>> {
-    let connection = node.open(key)?;
-    let command = command.clone();
-    Some(async { query::call(connection.await?, command).await })
+async fn call(node: &Node, key: &str, words: &[&str]) -> Option<Result<(), Cause>> {
+    let reply = match node.open(key)?.await {
+        Ok(connection) => query::call_server(&connection, words).await,
+        Err(cause) => Err(cause),
+    };
+    Some(reply.map(drop))
 }
 
 async fn within<T>(
@@ -445,11 +442,9 @@ impl<R: Runtime> TrialLeases<R> {
             *cause = cause.clone().and(format!(" (the server lacks {missing})"));
         }
 
-        if let Some(fence) = self.fence(&key)
-            && let Some(delete) = call(node, &key, cmd("DEL").arg(&*fence))
-        {
+        if let Some(fence) = self.fence(&key) {
             // If this fails, the counter expires with its ttl.
-            let _ = self.in_time(delete).await;
+            let _ = self.in_time(call(node, &key, &["DEL", &fence])).await;
         }
 
         tried
@@ -485,15 +480,14 @@ impl<R: Runtime> TrialLeases<R> {
 
         // A counter has no ttl. This one gets a ttl before the acquire, and keeps it when it is
         // incremented.
-        let ttl = u64::try_from(self.ttl.as_millis()).unwrap_or(u64::MAX);
-        let mut set_counter = cmd("SET");
-        set_counter.arg(&**fence).arg(0).arg("PX").arg(ttl);
+        let ttl = self.ttl.as_millis().to_string();
+        let set_counter = ["SET", fence, "0", "PX", &ttl];
 
-        let Some(set) = call(node, key, &set_counter) else {
+        let Some(set) = call(node, key, &set_counter).await else {
             // The node is not Redis, and gets a trial without a counter.
             return lock.try_acquire().await.map_err(failed);
         };
-        if let Err(cause) = set.await {
+        if let Err(cause) = set {
             return Err(Tried::Failed(Operation::Acquire, cause));
         }
 
@@ -504,11 +498,9 @@ impl<R: Runtime> TrialLeases<R> {
             .map_err(failed);
 
         // A number from the clock replaces the counter and removes its ttl, so it is set once more.
-        if manager.config().fencing_by_clock()
-            && let Some(set) = call(node, key, &set_counter)
-        {
+        if manager.config().fencing_by_clock() {
             // The counter is deleted at the end in any case.
-            let _ = set.await;
+            let _ = call(node, key, &set_counter).await;
         }
 
         lease

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join;
-use redis::{Cmd, FromRedisValue, Value, cmd, from_redis_value};
+use redis::{Cmd, FromRedisValue, Value, from_redis_value};
 use redlock_core::{Cause, CauseKind, Problem, Reply};
 
 use super::facts::ServerFacts;
@@ -20,7 +20,7 @@ pub(crate) async fn query(
     key: &str,
 ) -> Result<ServerFacts, Cause> {
     let connection = &connection;
-    let info = call_server(connection, cmd("INFO")).await?;
+    let info = call_server(connection, &["INFO"]).await?;
     // A cluster connection returns the replies of all primaries.
     let is_cluster = matches!(info, Value::Map(_));
     let mut facts = read_info(info).ok_or_else(|| Cause::new(CauseKind::UnexpectedReply))?;
@@ -28,7 +28,7 @@ pub(crate) async fn query(
     if facts.is_sentinel {
         // A sentinel holds no locks. Its `ROLE` names the primaries that it monitors, so that the
         // error can suggest the right URL.
-        let role = call_server(connection, cmd("ROLE"))
+        let role = call_server(connection, &["ROLE"])
             .await
             .map_or(Reply::Nil, codec::reply);
         return Err(codec::sentinel_cause(&role));
@@ -40,7 +40,7 @@ pub(crate) async fn query(
     facts.is_monitored = is_monitored;
 
     if facts.hides_replicas {
-        facts.replicas = ask(connection, wait_for_none()).await.unwrap_or_default();
+        facts.replicas = ask(connection, WAIT_FOR_NONE).await.unwrap_or_default();
     }
     if facts.replicas > 0 {
         read_replication_settings(connection, &mut facts).await;
@@ -56,22 +56,20 @@ pub(crate) async fn query(
     Ok(facts)
 }
 
-/// Returns a `WAIT` for no replica, which does not block. Its reply counts those that are in sync.
-fn wait_for_none() -> Cmd {
-    cmd("WAIT").arg(0).arg(1).to_owned()
-}
+/// A `WAIT` for no replica, which does not block. Its reply counts those that are in sync.
+const WAIT_FOR_NONE: &[&str] = &["WAIT", "0", "1"];
 
 /// Returns why the server refuses `WAIT`.
 async fn wait_refusal(connection: &impl Connection) -> Option<Cause> {
-    refusal_of(connection, wait_for_none()).await?;
+    refusal_of(connection, WAIT_FOR_NONE).await?;
 
     // Kvrocks refuses only a wait for no replica. One for a replica can block a connection that the
     // user shares, so it comes second.
-    refusal_of(connection, cmd("WAIT").arg(1).arg(1).to_owned()).await
+    refusal_of(connection, &["WAIT", "1", "1"]).await
 }
 
-async fn refusal_of(connection: &impl Connection, wait: Cmd) -> Option<Cause> {
-    let reply = match connection.call(wait).await {
+async fn refusal_of(connection: &impl Connection, wait: &[&str]) -> Option<Cause> {
+    let reply = match connection.call(command(wait)).await {
         Ok(value) => codec::reply(value),
         Err(error) => codec::error_reply(&error).ok()?,
     };
@@ -80,9 +78,7 @@ async fn refusal_of(connection: &impl Connection, wait: Cmd) -> Option<Cause> {
 
 /// Returns whether sentinels monitor the server. Each subscribes to one channel there.
 async fn is_monitored(connection: &impl Connection) -> bool {
-    let mut question = cmd("PUBSUB");
-    question.arg("NUMSUB").arg("__sentinel__:hello");
-
+    let question = &["PUBSUB", "NUMSUB", "__sentinel__:hello"];
     let subscribers = ask::<BTreeMap<String, u64>>(connection, question).await;
     subscribers.is_some_and(|it| it.values().any(|count| *count > 0))
 }
@@ -90,8 +86,7 @@ async fn is_monitored(connection: &impl Connection) -> bool {
 /// Returns whether the server says that the user `default` may not set `key`. `ACL GETUSER` would
 /// tell that too, but its reply has the hashes of passwords.
 async fn refuses_default_user(connection: &impl Connection, key: &str) -> bool {
-    let mut question = cmd("ACL");
-    question.arg(&["DRYRUN", "default", "SET", key, "1"]);
+    let question = &["ACL", "DRYRUN", "default", "SET", key, "1"];
 
     // A refusal is a text. An error means that our own user may not ask.
     let reply = ask::<String>(connection, question).await;
@@ -101,7 +96,7 @@ async fn refuses_default_user(connection: &impl Connection, key: &str) -> bool {
 /// Measures the round trip, and the offset of the server's wall clock from our `clock`.
 async fn read_clock(connection: &impl Connection, clock: &Clock, facts: &mut ServerFacts) {
     let asked = clock();
-    let Some((seconds, micros)) = ask::<(u64, u64)>(connection, cmd("TIME")).await else {
+    let Some((seconds, micros)) = ask::<(u64, u64)>(connection, &["TIME"]).await else {
         return;
     };
     facts.round_trip = clock().saturating_since(asked);
@@ -163,9 +158,7 @@ async fn read_cluster(
     is_cluster_connection: bool,
     facts: &mut ServerFacts,
 ) {
-    let mut command = cmd("CLUSTER");
-    command.arg("NODES");
-    let reply = call_server(connection, command).await;
+    let reply = call_server(connection, &["CLUSTER", "NODES"]).await;
 
     // Envoy reports that it is a cluster, whatever is behind it.
     let has_no_cluster = matches!(&reply, Err(cause) if cause.problem() == Problem::NoCluster);
@@ -192,7 +185,7 @@ fn is_on(setting: Option<&str>) -> bool {
 pub(crate) async fn missing_commands(connection: impl Connection) -> Vec<&'static str> {
     let mut missing = Vec::new();
     for name in ["SET", "GET", "DEL", "PEXPIRE", "PSETEX", "EXISTS", "INCR"] {
-        let problem = call_server(&connection, cmd(name)).await.err();
+        let problem = call_server(&connection, &[name]).await.err();
         let problem = problem.map(|cause| cause.problem());
 
         if let Some(Problem::UnknownCommand | Problem::UnknownRead) = problem {
@@ -202,14 +195,13 @@ pub(crate) async fn missing_commands(connection: impl Connection) -> Vec<&'stati
     missing
 }
 
-/// Sends a command, and returns only whether it succeeded.
-pub(crate) async fn call(connection: impl Connection, command: Cmd) -> Result<(), Cause> {
-    call_server(&connection, command).await.map(drop)
-}
-
-async fn call_server(connection: &impl Connection, command: Cmd) -> Result<Value, Cause> {
+/// Sends a command. An error of the server is an `Err`.
+pub(super) async fn call_server(
+    connection: &impl Connection,
+    words: &[&str],
+) -> Result<Value, Cause> {
     connection
-        .call(command)
+        .call(command(words))
         .await
         .and_then(Value::extract_error)
         .map_err(codec::query_cause)
@@ -233,15 +225,16 @@ fn read_info(info: Value) -> Option<ServerFacts> {
 
 /// Reads a setting of the server. The reply is an array in RESP2 and a map in RESP3.
 async fn setting(connection: &impl Connection, name: &str) -> Option<String> {
-    let mut question = cmd("CONFIG");
-    question.arg("GET").arg(name);
-    ask::<BTreeMap<String, String>>(connection, question)
-        .await?
-        .remove(name)
+    let mut settings: BTreeMap<String, String> = ask(connection, &["CONFIG", "GET", name]).await?;
+    settings.remove(name)
 }
 
-async fn ask<T: FromRedisValue>(connection: &impl Connection, question: Cmd) -> Option<T> {
-    let reply = connection.call(question).await.ok()?;
+fn command(words: &[&str]) -> Cmd {
+    Cmd::new().arg(words).to_owned()
+}
+
+async fn ask<T: FromRedisValue>(connection: &impl Connection, question: &[&str]) -> Option<T> {
+    let reply = connection.call(command(question)).await.ok()?;
     from_redis_value(reply).ok()
 }
 

@@ -17,123 +17,118 @@ impl FindingKind {
     /// Returns what to do about it.
     #[must_use]
     pub fn remedy(&self) -> String {
-        match self {
-            Self::Unreachable { cause } | Self::NoLease { cause, .. } => remedy(cause).to_owned(),
-            Self::Unchecked { cause } => {
-                cause.remedy().unwrap_or("let this user run INFO, or look at the server's settings yourself").to_owned()
-            }
-            Self::Untried { .. } => format!(
+        let text = match self {
+            Self::Unreachable { cause } | Self::NoLease { cause, .. } => remedy(cause),
+            Self::Unchecked { cause } => cause
+                .remedy()
+                .unwrap_or("let this user run INFO, or look at the server's settings yourself"),
+            Self::Untried { .. } => &format!(
                 "let the check use keys that this user may touch (`redlock check --key-prefix`, `Trial::key_prefix`), \
                  or give the user the permission ~{KEY}*"
             ),
-            Self::ForgetsOnFailover { replicas, .. } => format!(
+            Self::ForgetsOnFailover { replicas, .. } => &format!(
                 "give the client a URL and leave replicas unset, so that one confirms while any is online, or set \
                  replicas({replicas}), or --replicas {replicas}: see docs/choosing.md#should-replicas-confirm-leases"
             ),
             Self::CannotConfirm { .. } => {
                 "give the user the permission +wait. If the service lacks WAIT, use fencing tokens: see \
                  docs/choosing.md#should-replicas-confirm-leases"
-                    .to_owned()
             }
-            Self::SharedKeys => "name each server once, and none that replicates another".to_owned(),
-            Self::Replica => "name its primary instead, which must not be one of the other nodes".to_owned(),
-            Self::ActiveReplication => {
-                "keep locks on a separate Redis without active replication".to_owned()
-            }
-            Self::SameServer => "name each server once, by one address".to_owned(),
+            Self::SharedKeys => "name each server once, and none that replicates another",
+            Self::Replica => "name its primary instead, which must not be one of the other nodes",
+            Self::ActiveReplication => "keep locks on a separate Redis without active replication",
+            Self::SameServer => "name each server once, by one address",
             Self::SeveralServers { .. } => {
-                "use a host name or a load balancer that leads to only one primary".to_owned()
+                "use a host name or a load balancer that leads to only one primary"
             }
             Self::SplitSentinels { .. } => {
                 "if there is only one primary, run at least as many sentinels as their quorum, and let them reach each \
                  other. If there are several, joining them erases data: see docs/sentinel.md#split-deployments"
-                    .to_owned()
             }
             Self::SameCluster => {
-                "use independent servers, or the cluster as one logical node in single mode".to_owned()
+                "use independent servers, or the cluster as one logical node in single mode"
             }
-            Self::Shard => "use the whole cluster: write redis+cluster://HOST:PORT".to_owned(),
+            Self::Shard => "use the whole cluster: write redis+cluster://HOST:PORT",
             Self::MissesFailovers { .. } => {
                 "let this client reach all sentinels, with the permissions that \
                  docs/operations.md#permissions-for-sentinel lists. Removing one that is gone can prevent a \
                  failover if it is done at the wrong time: see docs/sentinel.md#stale-entries"
-                    .to_owned()
             }
-            Self::ReplicaNotInSync { .. } => "begin no failover until this warning has been gone for 2 s".to_owned(),
+            Self::ReplicaNotInSync { .. } => {
+                "begin no failover until this warning has been gone for 2 s"
+            }
             Self::SlowCopy { .. } | Self::SlowDetection { .. } => {
                 "choose a longer ttl, or see docs/operations.md#with-replicas for the settings that delay a failover"
-                    .to_owned()
             }
             Self::OpenSlots { .. } => {
                 "let the resharding end before any failover; if none is running, ask the cluster's operator to finish \
-                 it, as with redis-cli --cluster fix".to_owned()
+                 it, as with redis-cli --cluster fix"
             }
             Self::MayEvict { .. } => {
                 "keep locks on a separate Redis that evicts no keys: a full cache loses held leases, and grants no new \
                  ones. Without eviction, it would refuse the writes of all programs: see docs/operations.md#how-do-i-set-up-a-node"
-                    .to_owned()
             }
             Self::HasEvicted { .. } => {
                 "keep locks on a separate Redis, or give this one more memory, and then reset its count with \
                  CONFIG RESETSTAT: see docs/operations.md#eviction"
-                    .to_owned()
             }
-            Self::BacklogWithoutReplica => "if it should have a replica, bring that back before any failover".to_owned(),
+            Self::BacklogWithoutReplica => {
+                "if it should have a replica, bring that back before any failover"
+            }
             Self::DelayedReplication => {
                 "if one lock needs more uses, ask the server's owner to turn that off, which costs bandwidth to the \
                  replicas"
-                    .to_owned()
             }
-            Self::ForgetsOnRestart { .. } | Self::ForgetsOnCrash { .. } | Self::ForgetsWhileSaving => {
+            Self::ForgetsOnRestart { .. }
+            | Self::ForgetsOnCrash { .. }
+            | Self::ForgetsWhileSaving => {
                 "the restart guard keeps held leases, unless it is turned off. Queue items and hold_at_least need \
                  persistence, and changing that can erase the server's keys or slow down other programs: see \
                  docs/operations.md#an-existing-redis"
-                    .to_owned()
             }
             Self::MayForget => {
                 "if it does, keep locks on a separate Redis with persistence: see \
                  docs/operations.md#a-new-redis-for-locks"
-                    .to_owned()
             }
             Self::DropsTransactions => {
                 "before its next restart, upgrade it, or follow the steps for the user default in \
                  docs/operations.md#if-the-user-default-is-restricted"
-                    .to_owned()
             }
             Self::UnusedSentinels => {
-                "name the sentinels in the URL: redis+sentinel://HOST:26379,HOST:26379,HOST:26379/NAME".to_owned()
+                "name the sentinels in the URL: redis+sentinel://HOST:26379,HOST:26379,HOST:26379/NAME"
             }
             Self::FailoverByAddress => {
-                "if that matters, use fencing tokens or a Sentinel URL: see docs/choosing.md#behind-one-address".to_owned()
+                "if that matters, use fencing tokens or a Sentinel URL: see docs/choosing.md#behind-one-address"
             }
-            Self::Unprotected { reason, .. } => remedy_for_protection(reason.as_ref()).to_owned(),
+            Self::Unprotected { reason, .. } => remedy_for_protection(reason.as_ref()),
             Self::MayLoseFencing => {
                 "tokens still increase if the clients' clocks agree, unless fencing_by_clock or --fence-by-clock is \
                  turned off: see docs/fencing.md#what-must-the-nodes-do"
-                    .to_owned()
             }
             Self::RestartGuardUnsupported { .. } => {
                 "leave the restart guard out. If this server forgets locks when it restarts, keep them on a separate \
                  Redis with persistence: see docs/operations.md#a-new-redis-for-locks"
-                    .to_owned()
             }
             Self::ClocksDiffer { .. } => {
-                "let the nodes follow one time service, and slew instead of step, or ask their provider to".to_owned()
+                "let the nodes follow one time service, and slew instead of step, or ask their provider to"
             }
             Self::Young { .. } => {
-                "if it has forgotten locks, their holders may go on working until that ttl has passed".to_owned()
+                "if it has forgotten locks, their holders may go on working until that ttl has passed"
             }
             Self::SlowConnection { .. } => {
-                "speed up that step, or let the first call wait: with acquire_within, --wait, or a longer timeout".to_owned()
+                "speed up that step, or let the first call wait: with acquire_within, --wait, or a longer timeout"
             }
             Self::CheckFailed { cause } if cause.problem() == Problem::OtherCluster => {
-                "remove the addresses of the other cluster from this node".to_owned()
+                "remove the addresses of the other cluster from this node"
             }
-            Self::CheckFailed { .. } => "see the documentation of its transport".to_owned(),
-            Self::ShortTtl { .. } => "choose a longer ttl, or accept that a resource stays locked for longer after a \
-                                      crash of its holder"
-                .to_owned(),
-        }
+            Self::CheckFailed { .. } => "see the documentation of its transport",
+            Self::ShortTtl { .. } => {
+                "choose a longer ttl, or accept that a resource stays locked for longer after a \
+                 crash of its holder"
+            }
+        };
+
+        text.to_owned()
     }
 }
 

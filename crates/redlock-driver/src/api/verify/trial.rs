@@ -1,7 +1,5 @@
 //! The settings and the result of a trial lease.
 
-use std::fmt::Write as _;
-
 use redlock_core::{Cause, Error, LeaseSpec, Operation};
 
 /// The settings of the lease with which [`Manager::verify_with`](crate::Manager::verify_with) tries
@@ -46,12 +44,8 @@ impl Trial {
     pub(crate) fn key(&self) -> Result<String, Error> {
         let mut random = [0_u8; 16];
         getrandom::fill(&mut random).map_err(|_| Error::NoRandomness)?;
-        let mut key = format!("{}{KEY}{{", self.key_prefix);
-        for byte in random {
-            // Writing to a string does not fail.
-            let _ = write!(key, "{byte:02x}");
-        }
-        key.push('}');
+        let random = u128::from_be_bytes(random);
+        let key = format!("{}{KEY}{{{random:032x}}}", self.key_prefix);
 
         LeaseSpec::check_name_bytes(key.len())?;
         Ok(key)

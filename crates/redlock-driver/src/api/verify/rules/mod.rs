@@ -74,12 +74,10 @@ pub(super) fn check(
 /// warns if the node keeps keys for longer than the ttl.
 fn check_transport(node: &NodeFacts, tried: &Tried, config: &Config, findings: &mut Vec<Finding>) {
     // Each of two clusters grants the same lease, whatever the trial lease has shown.
-    if let Err(cause) = &node.check
+    if let Err(cause) = node.check.clone()
         && cause.problem() == Problem::OtherCluster
     {
-        let kind = FindingKind::CheckFailed {
-            cause: cause.clone(),
-        };
+        let kind = FindingKind::CheckFailed { cause };
         findings.push(Finding::at(&node.name, Severity::Error, kind));
         return;
     }
@@ -87,18 +85,14 @@ fn check_transport(node: &NodeFacts, tried: &Tried, config: &Config, findings: &
     let mut warn = |kind| findings.push(Finding::at(&node.name, Severity::Warning, kind));
 
     // If the trial lease has failed too, only that failure is reported.
-    if let (Err(cause), Tried::Held) = (&node.check, tried) {
+    if let (Err(cause), Tried::Held) = (node.check.clone(), tried) {
         match node.server {
             // The node is not a Redis server.
-            Ok(None) => warn(FindingKind::CheckFailed {
-                cause: cause.clone(),
-            }),
+            Ok(None) => warn(FindingKind::CheckFailed { cause }),
             // The check has run out of time, so it has no result to report.
             _ if cause.kind() == CauseKind::Timeout => {}
             // For a Redis server, the check asks its sentinels and replicas.
-            _ => warn(FindingKind::MissesFailovers {
-                cause: cause.clone(),
-            }),
+            _ => warn(FindingKind::MissesFailovers { cause }),
         }
     }
 
