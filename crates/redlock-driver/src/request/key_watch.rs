@@ -1,6 +1,6 @@
 //! What a node reports of a key that a caller waits for.
 
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::task::{Context, Poll};
 
 /// Watches a key at one node until it is dropped.
@@ -60,7 +60,5 @@ impl ValueDigest {
 pub(crate) const MANAGER_LEN: usize = 8;
 
 fn hash(bytes: &[u8]) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    bytes.hash(&mut hasher);
-    hasher.finish()
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(bytes)
 }

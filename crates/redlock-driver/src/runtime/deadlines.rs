@@ -31,21 +31,20 @@ struct HeapEntry {
     key: TimerKey,
 }
 
-impl<T: Clone> TimerDeadlines<T> {
-    pub(super) const fn new() -> Self {
+impl<T> Default for TimerDeadlines<T> {
+    fn default() -> Self {
         Self {
             slots: Vec::new(),
             free: Vec::new(),
             heap: BinaryHeap::new(),
         }
     }
+}
 
+impl<T: Clone> TimerDeadlines<T> {
     /// Adds a target without a deadline, and passes its key to `on_key`.
     pub(super) fn insert(&mut self, target: T, on_key: impl FnOnce(&T, TimerKey)) {
-        let key = match self.free.pop() {
-            Some(key) => key,
-            None => TimerKey(self.slots.len()),
-        };
+        let key = self.free.pop().unwrap_or(TimerKey(self.slots.len()));
         on_key(&target, key);
 
         let slot = Slot {
@@ -147,7 +146,7 @@ mod tests {
 
     #[test]
     fn target_expires_once_at_its_earliest_deadline() {
-        let mut deadlines = TimerDeadlines::new();
+        let mut deadlines = TimerDeadlines::default();
         let key = insert(&mut deadlines, 'a');
         let was_set = [5, 9, 3].map(|seconds| deadlines.set_if_earlier(key, at(seconds)));
         assert_eq!(was_set, [true, false, true]);
@@ -158,7 +157,7 @@ mod tests {
 
     #[test]
     fn reused_key_does_not_inherit_a_deadline() {
-        let mut deadlines = TimerDeadlines::new();
+        let mut deadlines = TimerDeadlines::default();
         let key = insert(&mut deadlines, 'a');
         deadlines.set_if_earlier(key, at(1));
         assert_eq!(deadlines.remove(key), Some('a'));
