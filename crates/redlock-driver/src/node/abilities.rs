@@ -7,8 +7,8 @@ use redlock_core::ConfigError;
 use crate::node::transport::Transport;
 
 /// What a node can do beyond the commands of a lease. [`Transport`] documents the fields that have
-/// the names of its methods.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// the names of its methods. The default has no ability.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Abilities {
     /// A Redis server is behind it, which takes any command and any Lua script.
     pub(crate) is_redis: bool,
@@ -80,32 +80,16 @@ impl Abilities {
         ..Self::ADDRESS
     };
 
-    /// The claims of a queue, which have only the commands of a fenced lease. The node of the queue
-    /// applies the restart guard.
-    pub(super) const CLAIMS: Self = Self {
-        supports_extras: true,
-        accepts_restart_guard: true,
-        ..Self::NONE
-    };
-
-    const NONE: Self = Self {
-        is_redis: false,
-        is_etcd: false,
-        is_managed: false,
-        supports_extras: false,
-        supports_several_resources: false,
-        supports_overrides: false,
-        supports_holders: false,
-        supports_queues: false,
-        supports_trials: false,
-        has_reliable_watches: false,
-        notices_restarts: false,
-        accepts_restart_guard: false,
-        accepts_replicas: false,
-        always_fences: false,
-        refuses_fencing_by_clock: false,
-        min_ttl: Duration::ZERO,
-    };
+    /// Returns the abilities of the claims of a queue, which have only the commands of a fenced
+    /// lease. The node of the queue applies the restart guard.
+    pub(super) fn of_claims(notices_restarts: bool) -> Self {
+        Self {
+            supports_extras: true,
+            notices_restarts,
+            accepts_restart_guard: true,
+            ..Self::default()
+        }
+    }
 
     /// Asks a transport for its abilities.
     pub(super) fn of(transport: &impl Transport) -> Self {
@@ -118,7 +102,7 @@ impl Abilities {
             always_fences: transport.always_fences(),
             refuses_fencing_by_clock: transport.is_etcd(),
             min_ttl: transport.min_ttl(),
-            ..Self::NONE
+            ..Self::default()
         }
     }
 

@@ -268,20 +268,15 @@ impl Node {
     /// Returns the releases that have no final reply. Unless the node is a Redis server, it knows
     /// only the leftover ones.
     pub(crate) fn open_releases(&self) -> OpenReleases {
-        let Some(backend) = self.peek_backend() else {
-            return OpenReleases::default();
-        };
-        let Some(leftovers) = self.leftover_releases() else {
+        let Some(inner) = self.inner.peek() else {
             return OpenReleases::default();
         };
 
-        let mut releases = backend.open_releases();
-        releases.open.extend(
-            leftovers
-                .all()
-                .values()
-                .filter_map(Request::to_open_release),
-        );
+        let mut releases = inner.backend().open_releases();
+        let leftovers = inner.leftover_releases().all();
+        releases
+            .open
+            .extend(leftovers.values().filter_map(Request::to_open_release));
         releases
     }
 
