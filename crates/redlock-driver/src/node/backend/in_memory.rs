@@ -7,7 +7,7 @@ use futures_util::stream::BoxStream;
 use redlock_core::{Fault, Instant, Quarantine};
 
 use super::memory_guard::MemoryGuard;
-use super::tasks::{Order, ReplyFuture, RequestTasks};
+use super::tasks::{Destination, ReplyFuture, RequestTasks};
 use super::{Backend, BackendOptions};
 use crate::node::memory::MemoryServer;
 use crate::request::{KeyWatch, NodeState, ReplySink, Request, RequestId, SendOptions};
@@ -46,7 +46,7 @@ impl<R: Runtime> InMemory<R> {
             short_guard,
             restart_guard: options.settings.restart_guard,
             last_restart: Arc::clone(&options.health.last_restart),
-            tasks: RequestTasks::new(Order::Calls, options),
+            tasks: RequestTasks::new(Destination::Memory, options),
         }
     }
 
@@ -86,12 +86,6 @@ impl<R: Runtime> InMemory<R> {
 
         request.check(&known.quarantine, now)
     }
-
-    fn quarantine(&self) -> Option<Quarantine> {
-        lock(&self.last_restart)
-            .as_ref()
-            .map(|known| known.quarantine.clone())
-    }
 }
 
 impl<R: Runtime> Backend for InMemory<R> {
@@ -125,7 +119,10 @@ impl<R: Runtime> Backend for InMemory<R> {
     }
 
     fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>) {
-        (self.tasks.state(now, self.quarantine()), None)
+        let quarantine = lock(&self.last_restart)
+            .as_ref()
+            .map(|known| known.quarantine.clone());
+        (self.tasks.state(now, quarantine), None)
     }
 
     fn watch(&self, key: &Arc<str>) -> Option<Box<dyn KeyWatch>> {

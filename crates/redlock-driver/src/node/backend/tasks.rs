@@ -19,25 +19,24 @@ use crate::runtime::{AnyRuntime, Runtime, fork, lock};
 
 /// Runs each request in a task of its own, on the runtime of the caller.
 pub(super) struct RequestTasks {
-    order: Order,
-    /// On etcd, a result takes several turns of the runtime, however fast the server is.
-    is_etcd: bool,
-    /// A user's connection has a task of its own, so its results take several turns too.
-    is_connection: bool,
+    destination: Destination,
     runtime: Option<AnyRuntime>,
     tasks: Arc<Mutex<Tasks>>,
     observer: Option<Arc<Observer>>,
     leftovers: Arc<LeftoverReleases>,
 }
 
-/// What decides the order in which requests arrive at the server.
-#[derive(PartialEq)]
-pub(super) enum Order {
-    /// The calls that make their futures.
-    Calls,
-    /// The first polls of their futures. Tasks start in any order, so the caller makes the first
-    /// poll.
-    FirstPolls,
+/// Where the requests go.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Destination {
+    /// A server in memory gets a request at the call that makes its future. The others get it at
+    /// the first poll.
+    Memory,
+    /// A user's connection has a task of its own, so its results take several turns of the runtime.
+    Connection,
+    /// On etcd, a result takes several turns too, however fast the server is.
+    Etcd,
+    OtherTransport,
 }
 
 /// Resolves to the reply to a request, however late.
@@ -59,26 +58,14 @@ impl Tasks {
 }
 
 impl RequestTasks {
-    pub(super) fn new(order: Order, options: &BackendOptions) -> Self {
+    pub(super) fn new(destination: Destination, options: &BackendOptions) -> Self {
         Self {
-            order,
-            is_etcd: false,
-            is_connection: false,
+            destination,
             runtime: options.runtime.clone(),
             tasks: Arc::default(),
             observer: options.health.observer.clone(),
             leftovers: Arc::clone(&options.leftovers),
         }
-    }
-
-    pub(super) const fn for_etcd(mut self, is_etcd: bool) -> Self {
-        self.is_etcd = is_etcd;
-        self
-    }
-
-    pub(super) const fn for_connection(mut self) -> Self {
-        self.is_connection = true;
-        self
     }
 
     /// Sends a request, and lets the observer derive the node's health from its result. Its reply
@@ -99,9 +86,10 @@ impl RequestTasks {
         }
 
         let reply = start(request);
-        let is_etcd = self.is_etcd;
+        let is_etcd = self.destination == Destination::Etcd;
+        let is_connection = self.destination == Destination::Connection;
         // Only `send` passes the time. Other futures may be polled where the runtime has no timers.
-        let allows_turns = is_etcd || (self.is_connection && now.is_some());
+        let allows_turns = is_etcd || (is_connection && now.is_some());
         let is_release = request.role == Role::Release;
         async move {
             let reply = match &mut expected {
@@ -165,7 +153,7 @@ impl RequestTasks {
 
         // Tasks start in any order, so the first poll happens here. The task then polls again, with
         // its own waker.
-        if self.order == Order::FirstPolls {
+        if self.destination != Destination::Memory {
             let first_poll = call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
             if first_poll.is_ready() {
                 return Ok(RequestId(number));
@@ -191,11 +179,10 @@ impl RequestTasks {
     }
 
     pub(super) fn state(&self, now: Instant, quarantine: Option<Quarantine>) -> NodeState {
-        let state = self
-            .observer
-            .as_ref()
-            .map(|observer| observer.state(now, quarantine));
-        state.unwrap_or(NodeState::Unused)
+        match &self.observer {
+            Some(observer) => observer.state(now, quarantine),
+            None => NodeState::Unused,
+        }
     }
 
     pub(super) fn handle_timeout(&self) {

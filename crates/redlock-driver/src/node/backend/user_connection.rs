@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use redlock_core::{Cause, Instant};
 
-use super::tasks::{Order, ReplyFuture, RequestTasks};
+use super::tasks::{Destination, ReplyFuture, RequestTasks};
 use super::{Backend, BackendOptions};
 use crate::redis::socket::AnyConnection;
 use crate::redis::{Connection, UnmanagedConnection};
@@ -23,7 +23,7 @@ impl<C: Connection> UserConnection<C> {
         let node = UnmanagedConnection::new(connection, options.runtime.clone());
         Self {
             node,
-            tasks: RequestTasks::new(Order::FirstPolls, options).for_connection(),
+            tasks: RequestTasks::new(Destination::Connection, options),
         }
     }
 

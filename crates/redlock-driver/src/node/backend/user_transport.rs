@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, Stream as _};
 use redlock_core::{Cause, CommandExtras, Instant, Problem};
 
-use super::tasks::{Order, ReplyFuture, RequestTasks};
+use super::tasks::{Destination, ReplyFuture, RequestTasks};
 use super::{Backend, BackendOptions};
 use crate::node::transport::Transport;
 use crate::request::{
@@ -23,11 +23,13 @@ pub(in crate::node) struct UserTransport<T> {
 
 impl<T: Transport> UserTransport<T> {
     pub(in crate::node) fn new(transport: Arc<T>, options: &BackendOptions) -> Self {
-        let tasks = RequestTasks::new(Order::FirstPolls, options);
-        Self {
-            tasks: tasks.for_etcd(transport.is_etcd()),
-            transport,
-        }
+        let destination = if transport.is_etcd() {
+            Destination::Etcd
+        } else {
+            Destination::OtherTransport
+        };
+        let tasks = RequestTasks::new(destination, options);
+        Self { transport, tasks }
     }
 
     /// Calls the method of the transport that is meant for this request.
