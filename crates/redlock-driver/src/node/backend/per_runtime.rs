@@ -217,24 +217,16 @@ impl<C: Connect> Instances<C> {
     }
 }
 
-/// The id of a request at its instance, and the index of that. Callers get both as one id.
-struct InstanceRequest {
-    index: usize,
-    id: RequestId,
+/// Joins the index of an instance and the id of a request at it. Callers get both as one id.
+#[inline]
+const fn pack_id(index: usize, id: RequestId) -> RequestId {
+    RequestId(id.0 * MAX_RUNTIMES as u64 + index as u64)
 }
 
-impl InstanceRequest {
-    #[inline]
-    const fn pack(self) -> RequestId {
-        RequestId(self.id.0 * MAX_RUNTIMES as u64 + self.index as u64)
-    }
-
-    const fn unpack(RequestId(packed): RequestId) -> Self {
-        Self {
-            index: (packed % MAX_RUNTIMES as u64) as usize,
-            id: RequestId(packed / MAX_RUNTIMES as u64),
-        }
-    }
+/// Returns the arguments of [`pack_id`].
+const fn unpack_id(RequestId(packed): RequestId) -> (usize, RequestId) {
+    let index = packed % MAX_RUNTIMES as u64;
+    (index as usize, RequestId(packed / MAX_RUNTIMES as u64))
 }
 
 impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
@@ -250,7 +242,7 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
         // Most programs have one runtime, whose requests take no lock here.
         if self.is_on_first_runtime() {
             let id = either!(self.first, it => it.send(now, request, sink, options))?;
-            return Ok(InstanceRequest { index: 0, id }.pack());
+            return Ok(pack_id(0, id));
         }
 
         // A claim of a queue may end outside of any runtime. Its own runtime has to send that
@@ -263,7 +255,7 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
 
         let (index, connection) = self.instance();
         let id = either!(connection, it => it.send(now, request, sink, options))?;
-        Ok(InstanceRequest { index, id }.pack())
+        Ok(pack_id(index, id))
     }
 
     fn send_and_wait(
@@ -309,7 +301,7 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
     }
 
     fn cancel(&self, request: RequestId) {
-        let InstanceRequest { index, id } = InstanceRequest::unpack(request);
+        let (index, id) = unpack_id(request);
         let connection = lock(&self.state)
             .instances
             .get(index)

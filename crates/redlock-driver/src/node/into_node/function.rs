@@ -28,30 +28,20 @@ impl<F> fmt::Debug for FnNode<F> {
 }
 
 /// A runtime that connects through a function, whatever the address.
+#[derive(Clone)]
 pub(super) struct FnRuntime<R, F> {
     runtime: R,
-    connect: Arc<F>,
+    connect: F,
 }
 
-impl<R, F> FnRuntime<R, F> {
+impl<R, F> FnRuntime<R, Arc<F>> {
     pub(super) fn new(runtime: R, connect: F) -> Self {
-        Self {
-            runtime,
-            connect: Arc::new(connect),
-        }
+        let connect = Arc::new(connect);
+        Self { runtime, connect }
     }
 }
 
-impl<R: Clone, F> Clone for FnRuntime<R, F> {
-    fn clone(&self) -> Self {
-        Self {
-            runtime: self.runtime.clone(),
-            connect: Arc::clone(&self.connect),
-        }
-    }
-}
-
-impl<R: Runtime, F: Send + Sync + 'static> Runtime for FnRuntime<R, F> {
+impl<R: Runtime, F: Send + Sync + 'static> Runtime for FnRuntime<R, Arc<F>> {
     fn now(&self) -> Instant {
         self.runtime.now()
     }
@@ -77,7 +67,7 @@ impl<R: Runtime, F: Send + Sync + 'static> Runtime for FnRuntime<R, F> {
     }
 }
 
-impl<R, F, T, C> Connect for FnRuntime<R, F>
+impl<R, F, T, C> Connect for FnRuntime<R, Arc<F>>
 where
     R: Runtime,
     F: Fn() -> T + Send + Sync + 'static,
