@@ -9,7 +9,7 @@ use redlock_core::ConfigError;
 
 #[cfg(feature = "certificates")]
 use crate::redis::connect::{Certificates, CertificatesFn, with_certificates};
-use crate::redis::{Deployment, Members, Sentinels, Server, has_password_option, usable};
+use crate::redis::{Deployment, Endpoint, Members, Sentinels, Server, has_password_option, usable};
 
 /// The address of a node: a URL or a `redis::Client`. If its credentials change, add a
 /// [provider](Self::set_credentials_provider).
@@ -171,7 +171,7 @@ impl Address {
 
     /// Parses and checks the address, and gives each of its servers the credentials and
     /// certificates.
-    pub(super) fn resolve(&self) -> Result<Target, ConfigError> {
+    pub(super) fn resolve(&self) -> Result<Endpoint, ConfigError> {
         // All servers share it, so that each of them knows the last usable certificates.
         #[cfg(feature = "certificates")]
         let certificates = self.certificates_provider.clone().map(|provider| {
@@ -194,7 +194,7 @@ impl Address {
         let with_login = |client| server(client, self.credentials.as_ref());
 
         Ok(match self.deployment()? {
-            Deployment::Server(client) => Target::Server(with_login(client)?),
+            Deployment::Server(client) => with_login(client)?.into(),
             Deployment::Sentinel {
                 service,
                 sentinels,
@@ -209,14 +209,17 @@ impl Address {
                 let sentinels = sentinels.collect::<Result<_, _>>()?;
                 let primary = with_login(primary)?;
                 let shares_login = true;
-                Target::Sentinel(Sentinels::new(&service, sentinels, primary, shares_login)?)
+                Endpoint::Sentinel(Sentinels::new(&service, sentinels, primary, shares_login)?)
             }
             Deployment::Cluster(seeds) => {
                 let first = seeds
                     .first()
                     .cloned()
                     .ok_or(ConfigError::NodeCount { given: 0 })?;
-                Target::Cluster(Members::new(&seeds, with_login(first)?))
+                let members = Members::new(&seeds, with_login(first)?);
+                // The node stands for the whole cluster, and not for one of its primaries.
+                let primary = None;
+                Endpoint::Cluster(Arc::new(members), primary)
             }
         })
     }
@@ -224,9 +227,9 @@ impl Address {
     /// Checks an address that must be that of one server.
     pub(super) fn server(self) -> Result<Server, ConfigError> {
         let node = match self.resolve()? {
-            Target::Server(server) => return Ok(server),
-            Target::Sentinel(sentinels) => sentinels.name(),
-            Target::Cluster(members) => members.name(),
+            Endpoint::Server(server) => return Ok(Arc::unwrap_or_clone(server)),
+            Endpoint::Sentinel(sentinels) => sentinels.name(),
+            Endpoint::Cluster(members, _) => members.name(),
         };
         let reason =
             "Node::sentinel takes addresses of single servers: pass this URL to the manager itself";
@@ -261,13 +264,6 @@ impl Address {
         }
         Ok(client)
     }
-}
-
-/// What an address leads to.
-pub(super) enum Target {
-    Server(Server),
-    Sentinel(Sentinels),
-    Cluster(Members),
 }
 
 impl From<Form> for Address {
