@@ -8,7 +8,7 @@ use std::task::Poll;
 use redlock_core::{Fault, Instant, Problem, Reply, Token};
 
 use super::tasks::ReplyFuture;
-use crate::node::memory::{Guard, MemoryServer};
+use crate::node::memory::MemoryServer;
 use crate::request::{Request, RequestKind};
 use crate::runtime::{Runtime, lock};
 
@@ -34,10 +34,10 @@ impl<R: Runtime> MemoryGuard<R> {
         let now = self.runtime.now();
         lock(&self.found).observe(now, run.number);
 
-        let must_wait = request.needs_open_server() && run.guard != Guard::Over;
+        let must_wait = request.needs_open_server() && run.is_guarded;
         match request.kind {
             RequestKind::RestartWatch => self.watch(request.clone()),
-            _ if request.is_restore() => self.restore(request, run.guard),
+            _ if request.is_restore() => self.restore(request, run.is_guarded),
             _ if must_wait => self.refuse(request),
             _ => Box::pin(self.server.send(&self.runtime, request)),
         }
@@ -65,8 +65,8 @@ impl<R: Runtime> MemoryGuard<R> {
 
     /// Sends a restore. Its yes counts only within the guard, when no other client can have had the
     /// resource.
-    fn restore(&self, request: &Request, guard: Guard) -> ReplyFuture {
-        if guard == Guard::Over {
+    fn restore(&self, request: &Request, is_guarded: bool) -> ReplyFuture {
+        if !is_guarded {
             return Box::pin(ready(Ok(Reply::Nil)));
         }
 
@@ -74,7 +74,7 @@ impl<R: Runtime> MemoryGuard<R> {
         let reply = self.server.send(&self.runtime, request);
         Box::pin(async move {
             let reply = reply.await?;
-            let has_proof = server.reach().guard != Guard::Over;
+            let has_proof = server.reach().is_guarded;
 
             match reply {
                 // The key is another holder's. Without snapshots, that is no earlier one.

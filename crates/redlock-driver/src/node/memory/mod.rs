@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use redlock_core::{Fault, Instant, MemoryNode, Pttl, Reply};
 
-pub(crate) use self::runs::Guard;
 use self::runs::Runs;
 use crate::request::Request;
 use crate::runtime::{Runtime, lock};

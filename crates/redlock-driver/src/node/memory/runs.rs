@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::mem;
 use std::task::Waker;
-use std::time::Duration;
 
 use redlock_core::{Instant, MemoryNode, RestartGuard};
 
@@ -26,16 +25,8 @@ pub(super) struct Runs {
 pub(crate) struct RunState {
     /// The number of restarts before the last run that a client has reached.
     pub(crate) number: u64,
-    pub(crate) guard: Guard,
-}
-
-/// The restart guard of the current run.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Guard {
-    /// No client has reached the run yet.
-    NotBegun,
-    Left(Duration),
-    Over,
+    /// The restart guard of the current run lasts, or no client has reached that run yet.
+    pub(crate) is_guarded: bool,
 }
 
 impl Runs {
@@ -58,16 +49,10 @@ impl Runs {
             self.guard_until = now.saturating_add(RestartGuard::DURATION);
         }
 
-        let guard = if node.restarts() != self.reached {
-            Guard::NotBegun
-        } else if now < self.guard_until {
-            Guard::Left(self.guard_until.saturating_since(now))
-        } else {
-            Guard::Over
-        };
+        let is_unreached = node.restarts() != self.reached;
         RunState {
             number: self.reached,
-            guard,
+            is_guarded: is_unreached || now < self.guard_until,
         }
     }
 }
