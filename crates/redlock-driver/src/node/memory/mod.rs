@@ -6,7 +6,6 @@ mod waiting;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::{Future, poll_fn};
-use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker, ready};
@@ -16,7 +15,7 @@ use redlock_core::{Fault, Instant, MemoryNode, Pttl, Reply};
 
 use self::runs::Runs;
 use crate::request::Request;
-use crate::runtime::{Runtime, lock};
+use crate::runtime::{KeptSleep, Runtime, lock};
 
 /// Simulates a Redis server in this process, for tests and demonstrations. Its keys and faults are
 /// those of a [`MemoryNode`].
@@ -325,13 +324,8 @@ struct Pending<R> {
     shared: Arc<MemoryServerInner>,
     runtime: R,
     ticket: u64,
-    timer: Option<EventTimer>,
-}
-
-struct EventTimer {
-    /// The time on the server's clock.
-    at: Instant,
-    sleep: Pin<Box<dyn Future<Output = ()> + Send>>,
+    /// Lasts until the next event of the server.
+    sleep: KeptSleep,
 }
 
 impl<R: Runtime> Pending<R> {
@@ -350,7 +344,7 @@ impl<R: Runtime> Pending<R> {
             shared,
             runtime,
             ticket,
-            timer: None,
+            sleep: KeptSleep::default(),
         }
     }
 
@@ -361,34 +355,19 @@ impl<R: Runtime> Pending<R> {
             match self.advance_server(fired_at, context.waker()) {
                 ReplyProgress::Replied(result) => return Poll::Ready(result),
                 ReplyProgress::Stalled => {
-                    self.timer = None;
+                    self.sleep = KeptSleep::default();
                     return Poll::Pending;
                 }
-                ReplyProgress::WaitsFor(event) => {
-                    ready!(self.poll_timer(&event, context));
-                    fired_at = Some(event.at);
+                ReplyProgress::NextEvent { at, left } => {
+                    ready!(self.sleep.poll(at, context, || {
+                        // The server's clock may have another epoch than this runtime's.
+                        let deadline = self.runtime.now().saturating_add(left);
+                        self.runtime.sleep_until(deadline)
+                    }));
+                    fired_at = Some(at);
                 }
             }
         }
-    }
-
-    /// Sleeps until an event of the server. A timer for another instant is replaced.
-    fn poll_timer(&mut self, event: &NextEvent, context: &mut Context<'_>) -> Poll<()> {
-        let timer = match &mut self.timer {
-            Some(timer) if timer.at == event.at => timer,
-            outdated => {
-                // The server's clock may have another epoch than this runtime's.
-                let deadline = self.runtime.now().saturating_add(event.left);
-                outdated.insert(EventTimer {
-                    at: event.at,
-                    sleep: Box::pin(self.runtime.sleep_until(deadline)),
-                })
-            }
-        };
-
-        ready!(timer.sleep.as_mut().poll(context));
-        self.timer = None;
-        Poll::Ready(())
     }
 
     /// Lets the server do what is due, and takes the reply or leaves `waker` for it. `fired_at` is
@@ -412,10 +391,10 @@ impl<R: Runtime> Pending<R> {
                 state.waiting.insert(self.ticket, slot);
 
                 match state.node.next_timeout() {
-                    Some(at) => ReplyProgress::WaitsFor(NextEvent {
+                    Some(at) => ReplyProgress::NextEvent {
                         at,
                         left: at.saturating_since(now),
-                    }),
+                    },
                     None => ReplyProgress::Stalled,
                 }
             }
@@ -432,16 +411,13 @@ impl<R: Runtime> Pending<R> {
 
 enum ReplyProgress {
     Replied(Result<Reply, Fault>),
-    WaitsFor(NextEvent),
+    /// The server has something to do `at` this time of its clock.
+    NextEvent {
+        at: Instant,
+        left: Duration,
+    },
     /// The server has nothing to do until a caller changes it.
     Stalled,
-}
-
-/// The next time at which the server has something to do.
-struct NextEvent {
-    /// The time on the server's clock.
-    at: Instant,
-    left: Duration,
 }
 
 impl<R> Drop for Pending<R> {

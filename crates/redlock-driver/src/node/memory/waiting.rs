@@ -4,14 +4,13 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
-use std::time::Duration;
 
 use futures_util::Stream;
-use redlock_core::{Instant, Pttl};
+use redlock_core::Pttl;
 
 use super::{MemoryPlaceId, MemoryServer, MemoryServerInner, MemoryState};
 use crate::request::{KeyState, KeyWatch, ValueDigest};
-use crate::runtime::{Runtime, lock};
+use crate::runtime::{KeptSleep, Runtime, lock};
 
 /// Reports each state of a key. The server has no task: each call that may change a key wakes all
 /// watches, and each watch has a timer for the expiry of its own key.
@@ -21,12 +20,7 @@ pub(crate) struct MemoryWatch<R> {
     key: Arc<str>,
     number: u64,
     seen: Option<KeyState>,
-    timer: Option<ExpiryTimer>,
-}
-
-struct ExpiryTimer {
-    end: Instant,
-    sleep: Pin<Box<dyn Future<Output = ()> + Send>>,
+    sleep: KeptSleep,
 }
 
 impl MemoryServer {
@@ -39,7 +33,7 @@ impl MemoryServer {
             key: Arc::clone(key),
             number,
             seen: None,
-            timer: None,
+            sleep: KeptSleep::default(),
         }
     }
 }
@@ -55,10 +49,11 @@ impl<R: Runtime> KeyWatch for MemoryWatch<R> {
             }
 
             let Pttl::Expires(left) = ttl else {
-                self.timer = None;
+                self.sleep = KeptSleep::default();
                 return Poll::Pending;
             };
-            ready!(self.poll_sleep(left, cx));
+            let end = self.runtime.now().saturating_add(left);
+            ready!(self.sleep.poll(end, cx, || self.runtime.sleep_until(end)));
 
             // If no time has passed, another read would show the same, and this loop would not end.
             if left.is_zero() {
@@ -85,22 +80,6 @@ impl<R: Runtime> MemoryWatch<R> {
         drop(old_waker);
 
         (state, ttl)
-    }
-
-    /// Sleeps for the time that is `left`. A timer for another instant is replaced.
-    fn poll_sleep(&mut self, left: Duration, cx: &mut Context<'_>) -> Poll<()> {
-        let end = self.runtime.now().saturating_add(left);
-        let timer = match &mut self.timer {
-            Some(timer) if timer.end == end => timer,
-            outdated => outdated.insert(ExpiryTimer {
-                end,
-                sleep: Box::pin(self.runtime.sleep_until(end)),
-            }),
-        };
-
-        ready!(timer.sleep.as_mut().poll(cx));
-        self.timer = None;
-        Poll::Ready(())
     }
 }
 

@@ -10,8 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use futures_util::{FutureExt as _, StreamExt as _};
+use futures_util::StreamExt as _;
 use redlock_core::{Config, Instant, NodeId};
 
 use super::attempt_rules::{Votes, WaitMachine, WaitStage, WaitStep, Watches};
@@ -20,7 +19,7 @@ use super::line::{Lines, Place};
 use super::node_watch::Trigger;
 use super::release_watch::ReleaseWatch;
 use crate::node::Node;
-use crate::runtime::{Runtime, random_seed, timeout};
+use crate::runtime::{KeptSleep, Runtime, random_seed, timeout};
 use crate::wait::times::MOMENT;
 
 /// Carries out the steps of a [`WaitMachine`]. It must be polled within a task of the runtime.
@@ -31,7 +30,7 @@ pub(crate) struct Waiter<R> {
     machine: WaitMachine,
     place: Option<Place>,
     watch: ReleaseWatch,
-    sleep: Option<WaiterSleep>,
+    sleep: KeptSleep,
     /// The node of the line.
     line_node: Option<NodeId>,
     repeat: Option<RepeatedHint>,
@@ -39,12 +38,6 @@ pub(crate) struct Waiter<R> {
     skip_until: Option<Instant>,
     /// Counts this waiter in [`Lines::waiter_count`].
     _counted: Arc<()>,
-}
-
-/// A timer that is kept between polls.
-struct WaiterSleep {
-    end: Instant,
-    future: BoxFuture<'static, ()>,
 }
 
 /// The schedule of the hints for a key that stays free.
@@ -91,7 +84,7 @@ impl<R: Runtime> Waiter<R> {
             machine: WaitMachine::new(may_join, config, seed),
             place: None,
             watch: ReleaseWatch::new(Arc::clone(nodes), Arc::clone(key), trigger),
-            sleep: None,
+            sleep: KeptSleep::default(),
             line_node: None,
             repeat: None,
             skip_until: None,
@@ -341,15 +334,9 @@ impl<R: Runtime> Waiter<R> {
 
     /// Sleeps until `end`. A timer for another instant is replaced.
     fn poll_sleep(&mut self, end: Instant, cx: &mut Context<'_>) -> Poll<()> {
-        self.sleep.take_if(|sleep| sleep.end != end);
-        let sleep = self.sleep.get_or_insert_with(|| {
+        self.sleep.poll(end, cx, || {
             let runtime = self.runtime.clone();
-            let future = async move { timeout::sleep_until(&runtime, end).await }.boxed();
-            WaiterSleep { end, future }
-        });
-
-        ready!(sleep.future.poll_unpin(cx));
-        self.sleep = None;
-        Poll::Ready(())
+            async move { timeout::sleep_until(&runtime, end).await }
+        })
     }
 }
