@@ -3,7 +3,6 @@
 
 pub(super) mod key;
 mod line_rules;
-mod place;
 mod search_rules;
 mod shared;
 mod task;

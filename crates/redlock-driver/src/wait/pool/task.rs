@@ -17,13 +17,12 @@ use redlock_core::{Config, Instant, quorum};
 
 use super::key::{MAX_WATCHED, PoolKey};
 use super::line_rules::LineEvent;
-use super::place::PoolPlace;
 use super::search_rules::Search;
 use super::shared::{PoolPhase, SharedSearch};
 use crate::node::Node;
 use crate::request::{KeyState, KeyWatch};
 use crate::runtime::{Runtime, timeout};
-use crate::wait::between_processes::line::Lines;
+use crate::wait::between_processes::line::{Lines, Place};
 use crate::wait::times::{BEHIND_POLL_INTERVAL, fallback_poll_interval, random_pause, retry_delay};
 
 /// Resources of which each caller wants one, and the search among them.
@@ -134,8 +133,7 @@ impl Pool {
             } else if self.search.read(Search::is_in_line) {
                 // A first in line that a release does not wake would hold up the others.
                 place.set(keep_place());
-                self.search
-                    .update(|search| search.on_line_event(LineEvent::PlaceEnded));
+                self.on_line_event(LineEvent::PlaceEnded);
             }
 
             while let Poll::Ready(Some(index)) = leases.poll_next_unpin(cx) {
@@ -150,12 +148,57 @@ impl Pool {
         .await;
     }
 
-    /// Waits in the pool's line. Resolves if the pool has none, or no node keeps it.
+    /// Waits in the pool's line for one turn after the other. Resolves if the pool has no line, or
+    /// no node keeps it. The pool's task must poll this, because only that task is woken by the
+    /// result of an attempt.
     async fn keep_place(&self, runtime: &impl Runtime) {
-        if let Some(name) = self.key.line() {
-            let place = PoolPlace::new(&self.search, &self.lines, name, self.operation_timeout);
-            place.run(runtime).await;
+        let Some(name) = self.key.line() else { return };
+
+        loop {
+            let (mut place, given_up) =
+                self.lines
+                    .join_for_pool(runtime, name, self.operation_timeout);
+            self.search.set_given_up(given_up);
+            self.on_line_event(LineEvent::Join);
+
+            let Some(end) = poll_fn(|cx| self.poll_turn(runtime, &mut place, cx)).await else {
+                self.on_line_event(LineEvent::PlaceEnded);
+                return;
+            };
+            timeout::sleep_until(runtime, end).await;
+
+            // The task of the old place leaves the line first. Otherwise the new place would be
+            // behind it, and a lone manager would wait for itself.
+            drop(place);
+            timeout::yield_now().await;
         }
+    }
+
+    /// Reports each position, until the end of the manager's turn is known. Returns `None` if the
+    /// place ends before.
+    fn poll_turn(
+        &self,
+        runtime: &impl Runtime,
+        place: &mut Place,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Instant>> {
+        while let Poll::Ready(position) = place.poll_next_unpin(cx) {
+            let event = match position {
+                Some(position) if position.is_first => LineEvent::First(runtime.now()),
+                Some(_) => LineEvent::Behind,
+                None => return Poll::Ready(None),
+            };
+            self.on_line_event(event);
+        }
+
+        match self.search.read(Search::end_of_turn) {
+            Some(end) => Poll::Ready(Some(end)),
+            None => Poll::Pending,
+        }
+    }
+
+    fn on_line_event(&self, event: LineEvent) {
+        self.search.update(|search| search.on_line_event(event));
     }
 
     /// Lets the scan go on. If all resources are `watched`, it does so rarely, because it only
