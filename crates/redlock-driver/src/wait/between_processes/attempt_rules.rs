@@ -26,7 +26,7 @@ use crate::wait::times::{
 };
 
 /// Follows one caller from its first pause until it has the lease or gives up.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct WaitMachine {
     stage: WaitStage,
     /// When the stage began, or the last attempt in it failed.
@@ -54,9 +54,10 @@ pub(super) struct WaitMachine {
 }
 
 /// Where a caller is in the line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum WaitStage {
     /// The caller has no place in a line.
+    #[default]
     Outside,
     /// The node has not confirmed the place yet.
     Joining,
@@ -69,9 +70,10 @@ pub(super) enum WaitStage {
 }
 
 /// What the watches at the nodes that refused the last attempt can tell.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Watches {
     /// The key may be free at a majority.
+    #[default]
     Open,
     /// The key is taken at so many nodes that no attempt can succeed, and these nodes report a
     /// change.
@@ -101,20 +103,10 @@ impl WaitMachine {
     /// Creates the machine of a caller outside of the line. It stays there unless it `may_join`.
     pub(super) fn new(may_join: bool, config: &Config, seed: u64) -> Self {
         Self {
-            stage: WaitStage::Outside,
-            since: Instant::EPOCH,
             may_join,
-            owes_attempt: false,
-            backoff_until: None,
-            paced_until: None,
-            watches: Watches::Open,
-            was_woken: false,
-            granted: 0,
-            lost_races: 0,
-            faults_in_a_row: 0,
-            has_met_others: false,
             retry_delay: retry_delay(config),
             seed,
+            ..Self::default()
         }
     }
 
@@ -141,12 +133,8 @@ impl WaitMachine {
             },
         };
 
-        match (paused_until, self.paced_until) {
-            (Some(paused), Some(paced)) => paused.max(paced),
-            (Some(end), None) | (None, Some(end)) => end,
-            // No attempt is before the epoch, so none is left out.
-            (None, None) => Instant::EPOCH,
-        }
+        // No attempt is before the epoch, so without a pause none is left out.
+        paused_until.max(self.paced_until).unwrap_or(Instant::EPOCH)
     }
 
     /// Returns whether the key is known to be taken. `None` if the watches have no result yet.

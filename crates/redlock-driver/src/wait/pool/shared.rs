@@ -18,6 +18,7 @@ use crate::wait::between_processes::line::GivenUp;
 /// A [`Search`] behind a mutex. Each change wakes the caller whose turn it is then.
 pub(super) struct SharedSearch(Mutex<PoolState>);
 
+#[derive(Default)]
 struct PoolState {
     search: Search,
     /// All callers by their numbers, with the waker of each that waits until it is one of the
@@ -63,12 +64,7 @@ impl SharedSearch {
     pub(super) fn new(search: Search) -> Self {
         Self(Mutex::new(PoolState {
             search,
-            callers: BTreeMap::new(),
-            is_closed: false,
-            has_task: false,
-            task_waker: None,
-            leases: Vec::new(),
-            given_up: None,
+            ..PoolState::default()
         }))
     }
 
