@@ -9,7 +9,6 @@ use redlock_core::{Error, Instant, LeaseMachine, LeaseSpec};
 
 use super::observe::log;
 use super::observe::logged_causes::LoggedCauses;
-use super::parts::commands::InFlight;
 use super::parts::turn::LeaseTurn;
 use super::registry::Context;
 use super::state::LockedLease;
@@ -166,8 +165,8 @@ impl<R: Runtime> LeaseInner<R> {
         drop(effects.log_scope);
         self.notify_watcher();
 
-        for InFlight { command, request } in effects.in_flight {
-            if let Some(request) = request
+        for command in effects.in_flight {
+            if let Some(request) = command.request
                 && let Some(node) = self.context.nodes.get(command.node.index())
             {
                 node.cancel(request);

@@ -14,7 +14,7 @@ use crate::request::{Request, RequestId};
 ///   the token.
 /// - Unsent requests keep the order in which they were queued.
 pub(crate) struct LeaseCommands {
-    in_flight: Vec<InFlight>,
+    in_flight: Vec<LeaseCommand>,
     /// Requests that can be sent only within a task of the runtime, because the node has to start a
     /// task of its own.
     unsent: Vec<Request>,
@@ -31,11 +31,6 @@ pub(crate) struct LeaseCommand {
     /// The token, if this is a plain acquire and no later command went to its node.
     pub(crate) acquires: Option<Token>,
     pub(crate) traced: Option<Box<Traced>>,
-}
-
-/// A command without a reply.
-pub(crate) struct InFlight {
-    pub(crate) command: LeaseCommand,
     /// `None` until the node has taken the command.
     pub(crate) request: Option<RequestId>,
 }
@@ -61,20 +56,17 @@ impl LeaseCommands {
     #[inline]
     pub(crate) fn add(&mut self, command: LeaseCommand) {
         for earlier in &mut self.in_flight {
-            if earlier.command.node == command.node {
-                earlier.command.acquires = None;
+            if earlier.node == command.node {
+                earlier.acquires = None;
             }
         }
 
-        self.in_flight.push(InFlight {
-            command,
-            request: None,
-        });
+        self.in_flight.push(command);
     }
 
     /// Notes that the node has taken a command, if that has no reply yet.
     pub(crate) fn on_sent(&mut self, id: CommandId, request: RequestId) {
-        if let Some(sent) = self.in_flight.iter_mut().rfind(|it| it.command.id == id) {
+        if let Some(sent) = self.in_flight.iter_mut().rfind(|it| it.id == id) {
             sent.request = Some(request);
         }
     }
@@ -82,19 +74,19 @@ impl LeaseCommands {
     /// Removes the command that has got a reply.
     #[inline]
     pub(crate) fn remove(&mut self, id: CommandId) -> Option<LeaseCommand> {
-        let index = self.iter().position(|command| command.id == id)?;
-        Some(self.in_flight.swap_remove(index).command)
+        let index = self.in_flight.iter().position(|it| it.id == id)?;
+        Some(self.in_flight.swap_remove(index))
     }
 
     /// Removes all commands, so that the caller can cancel them.
     #[inline]
-    pub(crate) fn take_in_flight(&mut self) -> Vec<InFlight> {
+    pub(crate) fn take_in_flight(&mut self) -> Vec<LeaseCommand> {
         std::mem::take(&mut self.in_flight)
     }
 
     #[inline]
     pub(crate) fn find(&self, id: CommandId) -> Option<&LeaseCommand> {
-        self.iter().find(|command| command.id == id)
+        self.in_flight.iter().find(|command| command.id == id)
     }
 
     pub(crate) const fn awaits_reply(&self) -> bool {
@@ -103,12 +95,12 @@ impl LeaseCommands {
 
     #[inline]
     pub(crate) fn awaits_reply_from(&self, node: NodeId) -> bool {
-        self.iter().any(|command| command.node == node)
+        self.in_flight.iter().any(|command| command.node == node)
     }
 
     /// Returns whether this command or an earlier one has no reply.
     pub(crate) fn awaits_reply_up_to(&self, id: CommandId) -> bool {
-        self.iter().any(|command| command.id.get() <= id.get())
+        self.in_flight.iter().any(|it| it.id.get() <= id.get())
     }
 
     /// Keeps a request until a task of the runtime sends it.
@@ -157,11 +149,6 @@ impl LeaseCommands {
     pub(crate) const fn was_acquired(&self) -> bool {
         self.was_acquired
     }
-
-    #[inline]
-    fn iter(&self) -> impl Iterator<Item = &LeaseCommand> {
-        self.in_flight.iter().map(|it| &it.command)
-    }
 }
 
 #[cfg(test)]
@@ -180,6 +167,7 @@ mod tests {
                 asked: Asked::Set,
                 acquires: Some(TOKEN),
                 traced: None,
+                request: None,
             });
         }
         commands
