@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::{Context as TaskContext, Poll};
 
 use futures_util::task::AtomicWaker;
-use redlock_core::{Error, Instant, LeaseMachine, LeaseSpec};
+use redlock_core::{Error, Instant, LeaseMachine, LeaseSpec, NodeId};
 
 use super::observe::log;
 use super::observe::logged_causes::LoggedCauses;
@@ -135,9 +135,9 @@ impl<R: Runtime> LeaseInner<R> {
 
     /// Cancels the requests with which the lease has waited for restarts, each at its node.
     #[inline]
-    pub(super) fn cancel_watches(&self, watches: Vec<(usize, RequestId)>) {
+    pub(super) fn cancel_watches(&self, watches: Vec<(NodeId, RequestId)>) {
         for (node, id) in watches {
-            if let Some(node) = self.context.nodes.get(node) {
+            if let Some(node) = self.context.nodes.get(node.index()) {
                 node.cancel(id);
             }
         }
