@@ -14,16 +14,11 @@ use crate::wait::{LastAttempt, Permit, SeriesId, Turn};
 /// so the methods return them, to be dropped outside the lock.
 pub(crate) struct LeaseTurn {
     turn: Turn,
-    series: SeriesState,
+    /// `None` when the lease has left it.
+    series: Option<SeriesId>,
+    was_acquired: bool,
     /// The series of the pool from which a caller of `lock_any` has got the lease.
     pool_series: Option<SeriesId>,
-}
-
-#[derive(Clone, Copy)]
-enum SeriesState {
-    Entered(SeriesId),
-    Acquired(SeriesId),
-    Left,
 }
 
 impl LeaseTurn {
@@ -31,7 +26,8 @@ impl LeaseTurn {
     pub(crate) const fn new(turn: Turn, series: SeriesId) -> Self {
         Self {
             turn,
-            series: SeriesState::Entered(series),
+            series: Some(series),
+            was_acquired: false,
             pool_series: None,
         }
     }
@@ -55,9 +51,7 @@ impl LeaseTurn {
     /// Notes that the lease is held, and returns its last attempt.
     #[inline]
     pub(crate) const fn on_acquired(&mut self) -> Option<Box<LastAttempt>> {
-        if let SeriesState::Entered(id) = self.series {
-            self.series = SeriesState::Acquired(id);
-        }
+        self.was_acquired = true;
         self.turn.last_attempt.take()
     }
 
@@ -77,7 +71,7 @@ impl LeaseTurn {
     /// replace what the series knows.
     pub(crate) const fn series_to_inform(&self) -> Option<SeriesId> {
         if self.permit().is_some() {
-            self.series()
+            self.series
         } else {
             None
         }
@@ -97,25 +91,16 @@ impl LeaseTurn {
     /// Returns the series to leave, unless the lease has left it.
     #[inline]
     pub(crate) const fn leave_series(&mut self) -> Option<SeriesId> {
-        let id = self.series();
-        self.series = SeriesState::Left;
-        id
+        self.series.take()
     }
 
     /// Returns the series to leave, if the lease was held and has not left it.
     #[inline]
     pub(crate) const fn leave_series_if_acquired(&mut self) -> Option<SeriesId> {
-        match self.series {
-            SeriesState::Acquired(_) => self.leave_series(),
-            SeriesState::Entered(_) | SeriesState::Left => None,
-        }
-    }
-
-    #[inline]
-    const fn series(&self) -> Option<SeriesId> {
-        match self.series {
-            SeriesState::Entered(id) | SeriesState::Acquired(id) => Some(id),
-            SeriesState::Left => None,
+        if self.was_acquired {
+            self.leave_series()
+        } else {
+            None
         }
     }
 }
