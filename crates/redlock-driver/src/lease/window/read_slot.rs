@@ -7,7 +7,6 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
-use redlock_core::Instant;
 
 use super::{SharedWindow, SlotEnd, WaitKey, WindowSlot, WindowWaiter};
 use crate::runtime::{Runtime, timeout};
@@ -35,10 +34,17 @@ impl<'a, R: Runtime> ReadSlot<'a, R> {
     ) -> Option<Self> {
         let now = runtime.now();
         let waker = Arc::new(AtomicWaker::new());
+        let place = {
+            let mut window = window.lock();
+            match window.try_enter(now, timeout) {
+                Some(slot) => Place::Inside(slot),
+                None => Place::Waiting(window.wait(now, Arc::clone(&waker) as _)),
+            }
+        };
         let mut read = Self {
             runtime,
-            place: enter_or_wait(&window, now, timeout, &waker),
             window,
+            place,
             end: SlotEnd::NoReply,
         };
 
@@ -81,18 +87,5 @@ impl<R: Runtime> Drop for ReadSlot<'_, R> {
 impl WindowWaiter for AtomicWaker {
     fn on_admitted(self: Arc<Self>) {
         self.wake();
-    }
-}
-
-fn enter_or_wait(
-    window: &SharedWindow,
-    now: Instant,
-    timeout: Duration,
-    waker: &Arc<AtomicWaker>,
-) -> Place {
-    let mut window = window.lock();
-    match window.try_enter(now, timeout) {
-        Some(slot) => Place::Inside(slot),
-        None => Place::Waiting(window.wait(now, Arc::clone(waker) as _)),
     }
 }
