@@ -30,6 +30,7 @@ pub(crate) trait WindowWaiter: Send + Sync {
 /// A window that the leases of a manager share. They lock it under their own mutex.
 pub(super) type SharedWindow = Arc<Window>;
 
+#[derive(Default)]
 pub(crate) struct Window {
     rules: Mutex<AcquireWindow<Arc<dyn WindowWaiter>>>,
     pauses: Arc<PauseLog>,
@@ -47,6 +48,7 @@ impl Window {
 }
 
 /// The windows of a manager.
+#[derive(Default)]
 pub(super) struct Windows {
     main: SharedWindow,
     /// Each primary of a cluster has its own, so that a slow one holds up no other.
@@ -54,13 +56,6 @@ pub(super) struct Windows {
 }
 
 impl Windows {
-    pub(super) fn new() -> Self {
-        Self {
-            main: new_window(),
-            shards: Mutex::default(),
-        }
-    }
-
     /// Returns the window for the attempts to acquire this resource.
     #[inline]
     pub(super) fn get(&self, nodes: &[Node], resource: &str) -> SharedWindow {
@@ -85,15 +80,8 @@ impl Windows {
             shards.retain(|_, window| Arc::strong_count(window) > 1);
         }
 
-        Arc::clone(shards.entry(primary).or_insert_with(new_window))
+        Arc::clone(shards.entry(primary).or_default())
     }
-}
-
-fn new_window() -> SharedWindow {
-    Arc::new(Window {
-        rules: Mutex::new(AcquireWindow::new()),
-        pauses: Arc::default(),
-    })
 }
 
 /// With more windows than this, the unused ones are removed, because primaries come and go.

@@ -62,8 +62,8 @@ pub(crate) enum SlotEnd {
     Paused,
 }
 
-impl<L> AcquireWindow<L> {
-    pub(crate) const fn new() -> Self {
+impl<L> Default for AcquireWindow<L> {
+    fn default() -> Self {
         Self {
             size: WindowSize::new(),
             in_flight: 0,
@@ -78,7 +78,9 @@ impl<L> AcquireWindow<L> {
             end_of_backoff: Instant::EPOCH,
         }
     }
+}
 
+impl<L> AcquireWindow<L> {
     /// Admits an attempt with this timeout, unless it has to wait.
     #[inline]
     pub(crate) fn try_enter(&mut self, now: Instant, timeout: Duration) -> Option<WindowSlot> {
@@ -340,7 +342,7 @@ mod tests {
 
     #[test]
     fn oldest_call_gets_the_room_and_passes_it_on_if_it_is_cancelled() {
-        let mut window = AcquireWindow::new();
+        let mut window = AcquireWindow::default();
         let slots = fill(&mut window, 9);
         let young = window.wait(at(9), 'y');
         let old = window.wait(at(1), 'o');
@@ -359,7 +361,7 @@ mod tests {
 
     #[test]
     fn window_shrinks_after_timeouts_and_opens_when_it_is_calm() {
-        let mut window = AcquireWindow::new();
+        let mut window = AcquireWindow::default();
         let sizes =
             [(0, 500), (2_499, 2_500), (2_500, 2_501), (2_501, 2_502)].map(|(sent, end)| {
                 let slots = fill(&mut window, sent);
@@ -373,7 +375,7 @@ mod tests {
 
     /// Returns a window after two attempts with late replies, and a third that timed out at 2.5 s.
     fn after_late_rounds(is_wasted: bool) -> AcquireWindow<char> {
-        let mut window = AcquireWindow::new();
+        let mut window = AcquireWindow::default();
         for sent in [0, 1_000, 2_000] {
             let slot = window.try_enter(at(sent), TIMEOUT).unwrap();
             window.leave(at(sent + 500), slot, SlotEnd::NoReply);
@@ -400,7 +402,7 @@ mod tests {
 
     #[test]
     fn backoff_begins_with_the_second_late_round_and_follows_the_lateness() {
-        let mut window = AcquireWindow::<char>::new();
+        let mut window = AcquireWindow::<char>::default();
 
         let ends = [(0, 3_000), (3_000, 3_600), (4_000, 20_000)].map(|(sent, replied)| {
             let attempt = LateAttempt {
@@ -424,7 +426,7 @@ mod tests {
     #[test]
     fn fault_counts_as_a_timeout_only_shortly_before_it() {
         for (took, size) in [(100, 1_024), (475, 2)] {
-            let mut window = AcquireWindow::new();
+            let mut window = AcquireWindow::default();
             for slot in fill(&mut window, 0) {
                 window.leave(at(took), slot, SlotEnd::NoReply);
             }
@@ -435,7 +437,7 @@ mod tests {
 
     #[test]
     fn window_grows_again_at_a_server_that_stays_slow_for_each_command() {
-        let mut window = AcquireWindow::new();
+        let mut window = AcquireWindow::default();
         for (sent, end) in [(0, 1), (1, 501)] {
             let slots = fill(&mut window, sent);
             end_all(&mut window, slots, end);
