@@ -32,7 +32,7 @@ impl OverloadReporter {
         // If a node is silent, or waits for a replica, attempts fill the window at any load. The
         // caller must learn of that cause.
         for (index, (node, report)) in nodes.iter().zip(&mut failure.quorum.nodes).enumerate() {
-            if is_overloaded(&report.outcome)
+            if has_fault(&report.outcome, CauseKind::Overloaded)
                 && let Some(cause) =
                     outage(now, node).or_else(|| refusals.replica_pause(now, index))
             {
@@ -43,7 +43,7 @@ impl OverloadReporter {
         if !is_overload(failure) {
             // The outage explains the failure, and the other nodes were not asked.
             for report in &mut failure.quorum.nodes {
-                if is_overloaded(&report.outcome) {
+                if has_fault(&report.outcome, CauseKind::Overloaded) {
                     report.outcome = Outcome::NotAwaited;
                 }
             }
@@ -69,9 +69,14 @@ impl OverloadReporter {
 
 /// Returns whether overload alone has prevented a quorum.
 pub(crate) fn is_overload(failure: &NotAcquired) -> bool {
+    is_prevented_by(failure, CauseKind::Overloaded)
+}
+
+/// Returns whether the nodes with a fault of this kind are enough to prevent a quorum.
+pub(super) fn is_prevented_by(failure: &NotAcquired, kind: CauseKind) -> bool {
     let reports = failure.quorum.nodes.iter();
-    let with_room = reports.filter(|report| !is_overloaded(&report.outcome));
-    with_room.count() < failure.quorum.required
+    let others = reports.filter(|report| !has_fault(&report.outcome, kind));
+    others.count() < failure.quorum.required
 }
 
 /// Returns why a node is down.
@@ -82,8 +87,8 @@ fn outage(now: Instant, node: &Node) -> Option<Cause> {
     }
 }
 
-fn is_overloaded(outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Fault(fault) if fault.cause().kind() == CauseKind::Overloaded)
+fn has_fault(outcome: &Outcome, kind: CauseKind) -> bool {
+    matches!(outcome, Outcome::Fault(fault) if fault.cause().kind() == kind)
 }
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);

@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use redlock_core::{
-    CauseKind, Error, Event, ExtendError, LossReason, MachineStats, NotAcquired, Outcome,
-    ReleaseOutcome, Reply,
+    CauseKind, Error, Event, ExtendError, LossReason, MachineStats, ReleaseOutcome, Reply,
 };
 
 use super::histogram::{Histogram, Stopwatch, Times};
 use super::oldest::OldestLease;
-use super::overload::is_overload;
+use super::overload::{is_overload, is_prevented_by};
 
 /// Counters of a manager, from its start. They are read one after the other, so they may not match
 /// exactly while leases are running. `stale_replies`, `clock_regressions` and `forgotten_cleanups`
@@ -81,7 +80,7 @@ pub struct Stats {
     /// [`max_hold`](redlock_core::ConfigBuilder::max_hold). To leave out a leader, call
     /// [`Manager::oldest_lease_where`](crate::Manager::oldest_lease_where).
     pub oldest_lease: Option<OldestLease>,
-    /// How long calls took that returned a lease or [`NotAcquired`],
+    /// How long calls took that returned a lease or [`NotAcquired`](redlock_core::NotAcquired),
     /// with their time behind other callers. A call of `lock_any` counts once, and one of `Locks`
     /// once at the manager of its first lock.
     pub waited: Histogram,
@@ -271,7 +270,7 @@ impl Counters {
                     self.not_acquired.fetch_add(1, Ordering::Relaxed);
                 }
 
-                let counter = if is_refused_for_eviction(failure) {
+                let counter = if is_prevented_by(failure, CauseKind::Evicting) {
                     &self.evicting
                 } else {
                     &self.unreachable
@@ -352,16 +351,4 @@ impl Counters {
             queue_errors: read(&self.queues.errors),
         }
     }
-}
-
-/// Returns whether the servers that are evicting keys are enough to prevent a quorum.
-fn is_refused_for_eviction(failure: &NotAcquired) -> bool {
-    let is_evicting = |outcome: &Outcome| match outcome {
-        Outcome::Fault(fault) => fault.cause().kind() == CauseKind::Evicting,
-        _ => false,
-    };
-
-    let reports = failure.quorum.nodes.iter();
-    let others = reports.filter(|report| !is_evicting(&report.outcome));
-    others.count() < failure.quorum.required
 }
