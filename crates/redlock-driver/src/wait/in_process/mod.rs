@@ -144,12 +144,14 @@ impl PermitGate {
             return Ok((Turn::default(), None));
         }
 
-        self.boxed_wait_for_turn(runtime, clock(), spec, mode, permit)
+        self.wait_for_turn(runtime, clock(), spec, mode, permit)
             .await
     }
 
+    /// Waits until `permit` is granted, or else until the caller may make its last attempt without
+    /// it. Also returns how long that took.
     #[inline(never)]
-    fn boxed_wait_for_turn<'a, R: Runtime>(
+    fn wait_for_turn<'a, R: Runtime>(
         &'a self,
         runtime: &'a R,
         clock: CallClock<'a, R>,
@@ -157,48 +159,37 @@ impl PermitGate {
         mode: AcquireMode,
         permit: Permit,
     ) -> BoxedStep<'a, Result<(Turn, Option<Duration>), Error>> {
-        Box::pin(self.wait_for_turn(runtime, clock, spec, mode, permit))
-    }
+        Box::pin(async move {
+            let number = permit.number;
+            let deadline = clock
+                .begun()
+                .saturating_add(mode.max_permit_wait(spec.config()));
+            let grant = self.wait_for_grant(&clock, number, deadline);
+            let granted = self
+                .limit_reservations(runtime, number, spec.config(), grant, |_| ())
+                .await?;
 
-    /// Waits until `permit` is granted, or else until the caller may make its last attempt without
-    /// it. Also returns how long that took.
-    async fn wait_for_turn<R: Runtime>(
-        &self,
-        runtime: &R,
-        clock: CallClock<'_, R>,
-        spec: &LeaseSpec,
-        mode: AcquireMode,
-        permit: Permit,
-    ) -> Result<(Turn, Option<Duration>), Error> {
-        let number = permit.number;
-        let deadline = clock
-            .begun()
-            .saturating_add(mode.max_permit_wait(spec.config()));
-        let grant = self.wait_for_grant(&clock, number, deadline);
-        let granted = self
-            .limit_reservations(runtime, number, spec.config(), grant, |_| ())
-            .await?;
-
-        let turn = if let Some(passed_on) = granted {
-            Turn {
-                permit: Some(permit),
-                passed_on,
-                last_attempt: None,
-            }
-        } else {
-            drop(permit);
-            let wanted = Wanted {
-                spec: spec.clone(),
-                has_time_limit: matches!(mode, AcquireMode::Within(_)),
+            let turn = if let Some(passed_on) = granted {
+                Turn {
+                    permit: Some(permit),
+                    passed_on,
+                    last_attempt: None,
+                }
+            } else {
+                drop(permit);
+                let wanted = Wanted {
+                    spec: spec.clone(),
+                    has_time_limit: matches!(mode, AcquireMode::Within(_)),
+                };
+                let last_attempt = self.last_attempts.enter(wanted).await?;
+                Turn {
+                    last_attempt: Some(Box::new(last_attempt)),
+                    ..Turn::default()
+                }
             };
-            let last_attempt = self.last_attempts.enter(wanted).await?;
-            Turn {
-                last_attempt: Some(Box::new(last_attempt)),
-                ..Turn::default()
-            }
-        };
 
-        Ok((turn, Some(clock.elapsed())))
+            Ok((turn, Some(clock.elapsed())))
+        })
     }
 
     /// Waits until a caller has its permits, and returns the index of the resource that it has
