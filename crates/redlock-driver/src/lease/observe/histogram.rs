@@ -90,7 +90,8 @@ pub(crate) struct Times {
 }
 
 /// Measures the times of one lease, with the readings of the clock that its machine gets anyway.
-#[derive(Clone, Copy, Debug)]
+/// The default is stopped.
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Stopwatch {
     /// When the call began, and later when the lease was acquired. `None` when it has ended.
     since: Option<Instant>,
@@ -99,11 +100,6 @@ pub(crate) struct Stopwatch {
 }
 
 impl Stopwatch {
-    pub(crate) const STOPPED: Self = Self {
-        since: None,
-        is_counted: false,
-    };
-
     /// Starts at `now`, or with the call that this lease is a part of.
     pub(crate) fn start(now: Instant, part_of: Option<Instant>) -> Self {
         Self {
