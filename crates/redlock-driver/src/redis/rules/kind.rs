@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use super::pipeline::{Entry, Topology};
-use super::requests::acceptance::RequestIds;
 use super::sentinel::SentinelState;
 use super::shard::ShardState;
 
@@ -35,24 +34,11 @@ impl<S> NodeKind<S> {
         !matches!(self, Self::Unmanaged)
     }
 
-    /// Returns whether the node learns of it when a replica takes the place of its server.
-    pub(super) const fn may_fail_over(&self) -> bool {
-        matches!(self, Self::Sentinel(_) | Self::Shard(_))
-    }
-
     pub(super) const fn topology(&self) -> Topology {
         match self {
             Self::Unmanaged | Self::Standalone => Topology::Standalone,
             Self::Sentinel(_) => Topology::Sentinel,
             Self::Shard(_) => Topology::Cluster,
-        }
-    }
-
-    /// Returns the source of the ids for a new node.
-    pub(super) fn request_ids(&self) -> RequestIds {
-        match self {
-            Self::Shard(shard) => shard.request_ids(),
-            Self::Unmanaged | Self::Standalone | Self::Sentinel(_) => RequestIds::Own(0),
         }
     }
 

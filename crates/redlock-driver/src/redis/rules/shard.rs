@@ -6,14 +6,13 @@
 
 use std::mem;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use redlock_core::{Cause, Instant, Reply, ServerError};
 
 use super::outbox::{Outbox, Output};
 use super::pipeline::{ClusterContact, ContactQuery, EndedTry, Entry};
-use super::requests::acceptance::RequestIds;
 use super::requests::recent_releases::RecentRelease;
 use super::requests::redirects::{Reroute, reroute};
 use crate::redis::slot_rules::Redirect;
@@ -116,8 +115,11 @@ impl<S> ShardState<S> {
         }
     }
 
-    pub(crate) fn request_ids(&self) -> RequestIds {
-        RequestIds::Shared(Arc::clone(&self.last_id))
+    /// Returns the id for a new request. All primaries of a cluster count together, so that a request
+    /// can be cancelled wherever it is.
+    #[inline]
+    pub(crate) fn take_next_id(&self) -> RequestId {
+        RequestId(self.last_id.fetch_add(1, Ordering::SeqCst) + 1)
     }
 
     /// Takes the result of a try. Returns where the request goes, if its reply asks for another.

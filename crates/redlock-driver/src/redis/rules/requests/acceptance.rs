@@ -1,7 +1,5 @@
-//! Gives a new request its id and its timeout, and says how much room there is for it.
+//! Gives a new request its timeout, and says how much room there is for it.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Instant};
@@ -9,27 +7,7 @@ use redlock_core::{Cause, CauseKind, Instant};
 use super::repeated_releases::{PendingReleases, RELEASE_TIMEOUT};
 use crate::redis::rules::pipeline::Entry;
 use crate::redis::socket::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
-use crate::request::{MAX_WINDOW, Request, RequestId, Role, SendOptions};
-
-/// The id of the last request. Ids grow, from 1.
-pub(crate) enum RequestIds {
-    Own(u64),
-    /// All primaries of a cluster share it, so that a request can be cancelled wherever it is.
-    Shared(Arc<AtomicU64>),
-}
-
-impl RequestIds {
-    #[inline]
-    pub(crate) fn take_next(&mut self) -> RequestId {
-        match self {
-            Self::Own(last) => {
-                *last += 1;
-                RequestId(*last)
-            }
-            Self::Shared(last) => RequestId(last.fetch_add(1, Ordering::SeqCst) + 1),
-        }
-    }
-}
+use crate::request::{MAX_WINDOW, Request, Role, SendOptions};
 
 /// Sets and returns the time by which the server must reply to a new request.
 ///
