@@ -67,7 +67,7 @@ impl<S> BatchReplies<S> {
         if let Some(sent) = &batch.query
             && let Some(reply) = outcome.take_query_reply(sent.commands)
         {
-            if sent.asks_confirmation && reply.wait.is_some() {
+            if sent.confirmation.is_some() && reply.wait.is_some() {
                 confirmation = Some(ReplicaConfirmation::new(&reply));
             }
             if let Some(count) = &reply.required {

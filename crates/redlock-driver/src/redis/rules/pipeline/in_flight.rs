@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use redlock_core::{Instant, Token};
 
 use super::entry::Entry;
-use super::query::{Query, Topics};
+use super::query::{Query, Topics, Wait};
 use crate::request::RequestId;
 
 /// The batches in flight, in the order of their numbers, which is that of their writes.
@@ -25,17 +25,18 @@ pub(super) struct SentBatch<S> {
     /// A read of the restart guard's mark follows its requests.
     pub(super) reads_mark: bool,
     /// In a box, because most batches have none and are moved several times.
-    pub(super) query: Option<Box<SentQuery>>,
+    pub(super) query: Option<Box<BatchQuery>>,
     /// The highest id of its requests.
     pub(super) last_id: Option<RequestId>,
     pub(super) entries: VecDeque<Entry<S>>,
 }
 
-/// The query at the end of a batch.
-pub(super) struct SentQuery {
+/// The query at the end of a batch, which is planned or written.
+#[derive(Default)]
+pub(super) struct BatchQuery {
     pub(super) commands: Query,
-    /// It is a confirmation query too.
-    pub(super) asks_confirmation: bool,
+    /// Its `WAIT` for a missing sentinel, if it is a confirmation query too.
+    pub(super) confirmation: Option<Wait>,
     /// No further request is written before its reply.
     pub(super) holds_requests: bool,
 }
@@ -121,13 +122,13 @@ impl<S> InFlightBatches<S> {
 
     /// Returns when the confirmation query was written that has no reply.
     pub(super) fn confirming_since(&self) -> Option<Instant> {
-        let is_confirmation = |query: &SentQuery| query.asks_confirmation;
+        let is_confirmation = |query: &BatchQuery| query.confirmation.is_some();
         let mut batches = self.batches.iter();
         let batch = batches.find(|batch| batch.query.as_deref().is_some_and(is_confirmation))?;
         Some(batch.written_at)
     }
 
-    fn queries(&self) -> impl Iterator<Item = &SentQuery> {
+    fn queries(&self) -> impl Iterator<Item = &BatchQuery> {
         self.batches
             .iter()
             .filter_map(|batch| batch.query.as_deref())
