@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use super::pipeline::{Entry, Topology};
-use super::sentinel::SentinelState;
+use super::sentinel::{Evidence, SentinelState};
 use super::shard::ShardState;
 
 /// How a node finds its server. The kind of a node never changes.
@@ -47,19 +47,23 @@ impl<S> NodeKind<S> {
     pub(super) fn count_entries(&self) -> usize {
         match self {
             Self::Unmanaged | Self::Standalone => 0,
-            Self::Sentinel(sentinel) => sentinel.held().len(),
+            Self::Sentinel(sentinel) => sentinel.evidence().entries().len(),
             Self::Shard(shard) => shard.entries().len(),
         }
     }
 
     /// Returns the requests whose replies wait for evidence.
     pub(super) fn held(&self) -> impl Iterator<Item = &Entry<S>> {
-        self.as_sentinel().into_iter().flat_map(SentinelState::held)
+        self.evidence().into_iter().flat_map(Evidence::entries)
     }
 
     /// Returns the requests that are on their way to another primary.
     pub(super) fn rerouted(&self) -> impl Iterator<Item = &Entry<S>> {
         self.as_shard().into_iter().flat_map(ShardState::entries)
+    }
+
+    pub(super) fn evidence(&self) -> Option<&Evidence<S>> {
+        self.as_sentinel().map(SentinelState::evidence)
     }
 
     pub(super) fn as_sentinel(&self) -> Option<&SentinelState<S>> {

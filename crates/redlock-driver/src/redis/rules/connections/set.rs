@@ -119,7 +119,7 @@ impl<S> ConnectionSet<S> {
             connection.mark_untested();
         }
 
-        self.replica_history = connection.replica_history().clone();
+        self.replica_history = connection.replicas().history().clone();
         if matches!(reason, LeaveReason::Broken(_)) {
             self.replica_history.on_connection_broken();
         }

@@ -115,7 +115,7 @@ impl<S> NodeMachine<S> {
         let NodeKind::Sentinel(sentinel) = &mut self.kind else {
             return;
         };
-        if confirmation.is_none() && !sentinel.has_held() {
+        if confirmation.is_none() && sentinel.evidence().is_empty() {
             return;
         }
 

@@ -30,12 +30,12 @@ impl<S> NodeMachine<S> {
             NodeKind::Shard(shard) => Supervisor::Cluster(shard.contact()),
             NodeKind::Standalone | NodeKind::Unmanaged => Supervisor::Unknown,
         };
-        let was_confirming = connection.is_confirming();
+        let was_confirming = connection.replicas().is_confirming();
         let findings = connection.on_query_reply(now, (batch.number, took), reply, supervisor);
 
         // Writes may wait on a connection that has been replaced. If they count without a replica,
         // the protection has ended for the current connection too.
-        let has_gone_on_alone = was_confirming && !connection.is_confirming();
+        let has_gone_on_alone = was_confirming && !connection.replicas().is_confirming();
         let has_ruled_out = matches!(findings.event, Some(ReplicaEvent::RuledOut(_)));
         if (has_gone_on_alone || has_ruled_out) && !self.connections.is_current(batch.generation) {
             self.connections.follow_replicas_of(batch.generation);
@@ -71,7 +71,7 @@ impl<S> NodeMachine<S> {
         let has_waited = next_timeout.is_some() || !settled.is_empty();
         match &mut self.kind {
             // Only a recent list of the sentinels can rule out a silent replica.
-            NodeKind::Sentinel(_) if has_waited && connection.has_late_replicas() => {
+            NodeKind::Sentinel(_) if has_waited && connection.replicas().are_late() => {
                 self.out.push_unless_repeated(Output::ListReplicas);
             }
             NodeKind::Shard(shard) if let Some(query) = findings.contact_query => {

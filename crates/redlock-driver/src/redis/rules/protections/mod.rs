@@ -423,7 +423,7 @@ impl<S> NodeProtections<S> {
         };
 
         let connection = connections.get_mut(generation);
-        let is_confirming = connection.is_some_and(|it| it.is_confirming());
+        let is_confirming = connection.is_some_and(|it| it.replicas().is_confirming());
         self.failover
             .on_list(now, &self.identity, list, is_confirming);
 

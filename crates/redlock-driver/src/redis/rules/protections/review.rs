@@ -6,6 +6,7 @@ use super::NodeParts;
 use super::known_server::{KnownServer, Replicated};
 use crate::redis::codec::{ListSource, Replication, Run, RunReply, ServerState, Support};
 use crate::redis::rules::outbox::{Notice, Output};
+use crate::redis::rules::pipeline::Pipeline;
 use crate::redis::rules::sentinel::SentinelState;
 use crate::redis::sentinel::rules::replicas::Candidates;
 use crate::request::{Hazard, LoggedOnce, NodeSettings, OffReason, Protection, Protections};
@@ -119,7 +120,7 @@ impl ProtectionReview {
     /// Reports the protection that follows from the replicas of the current connection.
     #[inline]
     pub(crate) fn report_failover<S>(&mut self, server: &KnownServer, node: &mut NodeParts<'_, S>) {
-        let Some(connection) = node.connections.current() else {
+        let Some(replicas) = node.connections.current().map(Pipeline::replicas) else {
             return;
         };
         let candidates = node.kind.as_sentinel().and_then(SentinelState::candidates);
@@ -127,11 +128,11 @@ impl ProtectionReview {
         // Sentinels never promote a replica with the priority 0, so it needs no repair.
         let is_promotable =
             |address: &&Arc<str>| !candidates.is_some_and(|it| it.has_priority_0(address));
-        let left_out = connection.left_out_replicas().iter().filter(is_promotable);
+        let left_out = replicas.left_out().iter().filter(is_promotable);
         let left_out: Vec<_> = left_out.cloned().collect();
 
         let confirmation = match left_out[..] {
-            [] if connection.is_confirming() => Confirmation::Enough,
+            [] if replicas.is_confirming() => Confirmation::Enough,
             [] => Confirmation::None,
             _ => Confirmation::Without(left_out),
         };

@@ -11,13 +11,13 @@ use std::time::Duration;
 use redlock_core::Instant;
 
 use self::coverage::WaitPermission;
-pub(super) use self::evidence::ConfirmationScope;
-use self::evidence::{Evidence, HeldReview};
+use self::evidence::HeldReview;
+pub(super) use self::evidence::{ConfirmationScope, Evidence};
 use self::held_reply::HeldReply;
 use super::connections::set::ConnectionSet;
 use super::outbox::{Outbox, Output};
 use super::pipeline::{
-    BatchId, EndedTry, Entry, MAX_BATCH, Pipeline, PromotionOrder, ReplicaConfirmation, Supervisor,
+    BatchId, EndedTry, MAX_BATCH, Pipeline, PromotionOrder, ReplicaConfirmation, Supervisor,
 };
 use super::requests::repeated_releases::PendingReleases;
 use super::requests::waiting::WaitingRequests;
@@ -87,6 +87,11 @@ impl<S> SentinelState<S> {
 
 /// Held replies.
 impl<S> SentinelState<S> {
+    #[inline]
+    pub(super) const fn evidence(&self) -> &Evidence<S> {
+        &self.evidence
+    }
+
     /// Returns whether a reply that was just read has to wait for evidence.
     #[inline]
     pub(super) fn must_hold(&self, now: Instant, batch: BatchId, ended: &EndedTry<S>) -> bool {
@@ -101,7 +106,7 @@ impl<S> SentinelState<S> {
     /// Takes out the replies that have their evidence, and asks for a timeout for the others.
     pub(super) fn take_counted(&mut self, now: Instant, out: &mut Outbox<S>) -> Vec<HeldReply<S>> {
         let counted = self.evidence.take_counted(now, self.failover.view());
-        if let Some(review_at) = self.next_review() {
+        if let Some(review_at) = self.evidence.next_review() {
             out.wake_at(review_at);
         }
         counted
@@ -115,10 +120,6 @@ impl<S> SentinelState<S> {
     ) -> Option<HeldReview<S>> {
         let current = connections.current().map(Pipeline::generation);
         self.evidence.review(now, self.failover.view(), current)
-    }
-
-    pub(super) const fn next_review(&self) -> Option<Instant> {
-        self.evidence.next_review()
     }
 
     /// Drops the reply to a request that its caller does not wait for any more. Returns its sink.
@@ -135,21 +136,6 @@ impl<S> SentinelState<S> {
     /// Takes out all replies, because the node leaves its primary. None of them counts.
     pub(super) fn take_all(&mut self) -> VecDeque<HeldReply<S>> {
         self.evidence.take_all()
-    }
-
-    /// Returns the requests whose replies are held.
-    #[inline]
-    pub(super) fn held(&self) -> impl ExactSizeIterator<Item = &Entry<S>> {
-        self.evidence.entries()
-    }
-
-    pub(super) fn has_held(&self) -> bool {
-        !self.evidence.is_empty()
-    }
-
-    /// Returns whether replicas may yet have to confirm a write on this connection.
-    pub(super) fn needs_connection(&self, generation: u64) -> bool {
-        self.evidence.has_reply_from(generation)
     }
 }
 

@@ -114,6 +114,7 @@ impl ReplicaWatch {
         &self.history
     }
 
+    /// Returns whether a replica must confirm the writes of this connection.
     #[inline]
     pub(crate) const fn is_confirming(&self) -> bool {
         matches!(self.state, State::Confirming(_))
@@ -125,6 +126,7 @@ impl ReplicaWatch {
         self.is_confirming() && batch > self.settled_batch
     }
 
+    /// Returns whether the replicas have missed a `WAIT`, and have not been prompt since.
     pub(crate) const fn are_late(&self) -> bool {
         matches!(&self.state, State::Confirming(candidates) if candidates.are_late)
     }
@@ -134,6 +136,7 @@ impl ReplicaWatch {
         !self.left_out.is_empty() && self.history.has_offsets()
     }
 
+    /// Returns the addresses of the online replicas without which writes go on.
     #[inline]
     pub(crate) fn left_out(&self) -> &[Arc<str>] {
         &self.left_out
