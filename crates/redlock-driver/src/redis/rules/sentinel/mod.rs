@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use redlock_core::Instant;
 
-use self::coverage::WaitPermission;
 use self::evidence::HeldReview;
 pub(super) use self::evidence::{ConfirmationScope, Evidence};
 use self::held_reply::HeldReply;
@@ -205,17 +204,11 @@ impl<S> SentinelState<S> {
         out: &mut Outbox<S>,
     ) {
         let view = self.failover.view();
-        let findings = self
+        let outputs = self
             .evidence
             .on_confirmation(now, view, batch, confirmation);
-
-        for name in findings.seen_again {
-            out.push(Output::ReplicaOnline(name));
-        }
-        match findings.wait {
-            WaitPermission::Refused(cause) => out.push(Output::WaitRefused(cause)),
-            WaitPermission::Restored => out.push(Output::WaitAccepted),
-            WaitPermission::Unchanged => {}
+        for output in outputs {
+            out.push(output);
         }
     }
 }
