@@ -8,18 +8,13 @@ use super::host_name::HostTrust;
 use crate::redis::rules::jitter::Jitter;
 
 /// The lifetime of the current connection. Until the first one is opened, it has passed.
+#[derive(Default)]
 pub(crate) struct ConnectionAge {
     /// From when the connection is to be replaced.
     replace_at: Instant,
 }
 
 impl ConnectionAge {
-    pub(crate) const fn new() -> Self {
-        Self {
-            replace_at: Instant::EPOCH,
-        }
-    }
-
     /// Begins a lifetime. Its length is random, so that clients which have connected together
     /// after a restart do not repeat their handshakes together.
     pub(crate) fn begin_lifetime(&mut self, now: Instant, host: &HostTrust, jitter: &mut Jitter) {
@@ -57,7 +52,7 @@ mod tests {
 
     #[test]
     fn connection_is_old_after_its_lifetime_and_a_fallback_at_once() {
-        let mut age = ConnectionAge::new();
+        let mut age = ConnectionAge::default();
         let mut host = HostTrust::default();
         age.begin_lifetime(at(0), &host, &mut Jitter::new(0));
         assert!(!age.is_old(at(24_999)));

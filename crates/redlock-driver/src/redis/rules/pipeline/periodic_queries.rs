@@ -100,7 +100,7 @@ mod tests {
         mut ask: impl FnMut(Instant, &mut Query),
     ) -> Vec<u64> {
         let is_asked = |millis: &u64| {
-            let mut query = Query::NONE;
+            let mut query = Query::default();
             ask(at(*millis), &mut query);
             query.asks(topic)
         };

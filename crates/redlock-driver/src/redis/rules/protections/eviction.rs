@@ -27,6 +27,7 @@ use crate::redis::rules::pipeline::{EndedTry, Topics};
 use crate::request::{Request, Role};
 
 /// What a node knows of the evictions of its server.
+#[derive(Default)]
 pub(crate) struct EvictionWatch {
     /// Whether grants wait after an eviction at an unknown time. That is a part of the restart
     /// guard, without which no holder checks its key.
@@ -57,16 +58,10 @@ struct Growth {
 
 /// Readings.
 impl EvictionWatch {
-    pub(crate) const fn new(has_guard: bool) -> Self {
+    pub(crate) fn new(has_guard: bool) -> Self {
         Self {
             has_guard,
-            count: 0,
-            read_at: None,
-            has_just_found_full: false,
-            replied_at: None,
-            growth: None,
-            wait_until: None,
-            is_awaited: false,
+            ..Self::default()
         }
     }
 

@@ -11,6 +11,7 @@ use crate::redis::codec::{Greeting, ReplicationIds, RunReply, ServerState};
 use crate::redis::rules::pipeline::Topology;
 
 /// The server that a node has used last.
+#[derive(Default)]
 pub(super) struct ServerIdentity {
     topology: Topology,
     run: RunIdentity,
@@ -56,10 +57,7 @@ impl ServerIdentity {
     pub(super) fn new(topology: Topology) -> Self {
         Self {
             topology,
-            run: RunIdentity::default(),
-            knows_run: false,
-            follows_outage: false,
-            primary: None,
+            ..Self::default()
         }
     }
 

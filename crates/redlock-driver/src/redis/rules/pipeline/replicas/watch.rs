@@ -191,7 +191,7 @@ impl ReplicaWatch {
             return None;
         };
 
-        let mut query = Query::NONE;
+        let mut query = Query::default();
         if self.has_list {
             query.ask(self.list);
         } else if self.recount.uses_role() {

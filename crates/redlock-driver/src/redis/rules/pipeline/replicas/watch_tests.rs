@@ -65,7 +65,7 @@ impl Connection {
     }
 
     fn query(&self) -> Query {
-        let mut query = Query::NONE;
+        let mut query = Query::default();
         self.watch.ask_behind_writes(TIME_LEFT, true, &mut query);
         query
     }
@@ -110,7 +110,7 @@ const SENTINELS: Supervisor<'static> = Supervisor::Sentinels(&Priorities);
 fn server_without_a_replica_is_asked_nothing() {
     for replicas in [&[][..], &[("backup:0", 0, 0)]] {
         let connection = Connection::new(list(replicas), PLAIN);
-        assert_eq!(connection.query(), Query::NONE);
+        assert_eq!(connection.query(), Query::default());
     }
 }
 
@@ -239,7 +239,7 @@ fn write_whose_caller_has_gone_does_not_shorten_the_wait_of_a_later_one() {
     connection.write(10_000, Reply::Int(0), lagging(10), PLAIN);
 
     for second in 11..=18 {
-        let mut reply = QueryReply::missing(Query::NONE);
+        let mut reply = QueryReply::missing(Query::default());
         reply.server.replication = Some(lagging(second));
         let batch = (connection.batch, Duration::ZERO);
         connection
@@ -367,7 +367,7 @@ fn replica_without_an_offset_confirms_by_the_count_of_wait() {
     let mut connection = Connection::new(counted(), PLAIN);
     let mut wait = |millis, count| {
         connection.batch += 1;
-        let mut reply = QueryReply::missing(Query::NONE);
+        let mut reply = QueryReply::missing(Query::default());
         reply.set_wait(Some(Reply::Int(count)));
 
         let batch = (connection.batch, Duration::ZERO);
@@ -405,7 +405,7 @@ fn only_the_replica_that_sentinels_promote_first_confirms() {
 #[test]
 fn replica_that_sentinels_leave_out_is_reported_only_if_it_does_not_work() {
     for (silence, is_reported) in [(1, false), (6, true)] {
-        let mut reply = QueryReply::missing(Query::NONE);
+        let mut reply = QueryReply::missing(Query::default());
         reply.server.replication = Some(list(&[("other:1", 90, silence)]));
 
         let mut watch = ReplicaWatch::new(Topics::REPLICATION);
