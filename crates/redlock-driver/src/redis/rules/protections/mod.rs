@@ -69,6 +69,8 @@ pub(crate) struct NodeProtections<S> {
     review: ProtectionReview,
 
     watches: LeaseWatches<S>,
+    /// The key of a recent request, which the user may therefore access.
+    recent_key: Option<Arc<str>>,
 }
 
 /// The other parts of a node that its protections read or change.
@@ -124,6 +126,7 @@ impl<S> NodeProtections<S> {
             outsiders: Outsiders::default(),
             review: ProtectionReview::new(settings),
             watches: LeaseWatches::new(),
+            recent_key: None,
         }
     }
 
@@ -172,9 +175,10 @@ impl<S> NodeProtections<S> {
 
 /// Dials.
 impl<S> NodeProtections<S> {
-    /// Remembers the key of a request that causes a dial.
+    /// Remembers the key of a request that causes a dial. If that fails, so does the request, and a
+    /// later dial may have none.
     pub(crate) fn on_request_for_dial(&mut self, request: &Request) {
-        self.restart.remember_key(request);
+        self.recent_key = Some(Arc::clone(&request.key));
     }
 
     /// Returns what a new connection asks its server before it is used, if anything. `key` is that of
@@ -213,7 +217,7 @@ impl<S> NodeProtections<S> {
 
         // The user may access the key of each current or recent request.
         let key = key.or_else(|| self.watches.any_key());
-        let key = key.or_else(|| self.restart.recent_key()).cloned();
+        let key = key.or(self.recent_key.as_ref()).cloned();
 
         // A quarantine cannot do without `INFO`, so its dial fails at a proxy that closes the connection.
         let may_be_proxy = self.server.may_be_proxy() && self.quarantine.is_none();

@@ -1,7 +1,6 @@
 //! Applies the core's [`RestartGuard`] to one server.
 
 use std::mem;
-use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::{
@@ -24,8 +23,6 @@ pub(crate) struct RestartState {
     may_follow_failover: bool,
     /// Set from a restart until it is logged, at the end of its guard.
     restores: Option<RestoreCount>,
-    /// The key of a recent request.
-    key: Option<Arc<str>>,
 }
 
 /// What the current connection has shown.
@@ -55,23 +52,11 @@ impl RestartState {
             change: RunChange::Same,
             may_follow_failover: false,
             restores: None,
-            key: None,
         }
     }
 
     pub(crate) const fn is_on(&self) -> bool {
         !matches!(self.run, RunState::Off)
-    }
-
-    /// Remembers the key of a request that causes a dial. If that fails, so does the request, and a
-    /// later dial may have none.
-    pub(crate) fn remember_key(&mut self, request: &Request) {
-        self.key = Some(Arc::clone(&request.key));
-    }
-
-    /// Returns the key of a recent request, which the user may therefore access.
-    pub(crate) const fn recent_key(&self) -> Option<&Arc<str>> {
-        self.key.as_ref()
     }
 
     pub(crate) const fn on_dialled(&mut self, may_follow_failover: bool) {
