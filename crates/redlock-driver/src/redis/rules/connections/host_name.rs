@@ -115,10 +115,7 @@ impl HostTrust {
     /// Returns why the connection does not take this request, or `None` if it does.
     #[inline]
     pub(crate) fn refusal(&self, request: &Request) -> Option<&Cause> {
-        match &self.0 {
-            Trust::Fallback { cause, .. } if !needs_token(request) => Some(cause),
-            _ => None,
-        }
+        self.fallback_cause().filter(|_| !needs_token(request))
     }
 
     /// Names the move in the cause of a failed dial, if it is why the node has no connection.

@@ -453,11 +453,7 @@ impl<S> NodeProtections<S> {
 
     /// Tells the connections what they may ask the server, and whether it can evict keys.
     fn pass_on_server_state(&self, connections: &mut ConnectionSet<S>) {
-        let info_from = if self.needs_info() {
-            self.server.info_from()
-        } else {
-            None
-        };
+        let info_from = self.server.info_from().filter(|_| self.needs_info());
         connections.set_queries(info_from, self.server.wait_from(), self.can_evict());
     }
 

@@ -60,16 +60,12 @@ impl ReportCoverage {
     }
 
     /// Notes that a reply was read which needs further reports.
-    pub(super) const fn on_reply(&mut self, now: Instant) {
-        match &mut self.uncovered {
-            Some(uncovered) => uncovered.last_at = now,
-            None => {
-                self.uncovered = Some(UncoveredReplies {
-                    first_at: now,
-                    last_at: now,
-                });
-            }
-        }
+    pub(super) fn on_reply(&mut self, now: Instant) {
+        let uncovered = self.uncovered.get_or_insert(UncoveredReplies {
+            first_at: now,
+            last_at: now,
+        });
+        uncovered.last_at = now;
     }
 
     /// Forgets the replies that the reports of this view cover.
