@@ -60,12 +60,8 @@ impl Server {
     pub(in crate::redis) fn at(&self, client: Client) -> Self {
         Self {
             client,
-            login: self.login.clone(),
-            #[cfg(feature = "certificates")]
-            certificates: self.certificates.clone(),
             other_names: self.other_names.for_host("", []),
-            resolver: Arc::clone(&self.resolver),
-            last_query_dial: Arc::clone(&self.last_query_dial),
+            ..self.clone()
         }
     }
 

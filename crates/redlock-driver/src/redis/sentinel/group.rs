@@ -32,6 +32,7 @@ pub(super) struct Group {
     state: Mutex<GroupState>,
 }
 
+#[derive(Default)]
 struct GroupState {
     machine: SentinelMachine,
     /// The view after the last input.
@@ -72,10 +73,8 @@ impl Group {
         let signal = Arc::<Signal>::default();
         let state = GroupState {
             machine,
-            view: View::default(),
             members: vec![MemberState::new(&signal)],
-            is_over: false,
-            warnings: Warnings::default(),
+            ..GroupState::default()
         };
 
         let group = Arc::new(Self {

@@ -12,6 +12,7 @@ use redlock_core::Instant;
 use crate::runtime::lag::{CATCH_UP_INTERVAL, CATCH_UP_TURNS, is_late};
 
 /// Compares when a task runs with when it should.
+#[derive(Default)]
 pub(super) struct TaskLag {
     /// When the task should run next.
     due_at: Option<Instant>,
@@ -22,14 +23,6 @@ pub(super) struct TaskLag {
 }
 
 impl TaskLag {
-    pub(super) const fn new() -> Self {
-        Self {
-            due_at: None,
-            turns: [Instant::EPOCH; CATCH_UP_TURNS],
-            turns_to_catch_up: 0,
-        }
-    }
-
     /// Returns the time up to which timeouts may be judged.
     pub(super) fn read_until(&self, now: Instant) -> Instant {
         if self.is_catching_up() || self.is_overdue(now) {
@@ -105,7 +98,7 @@ mod tests {
 
     /// Returns up to when replies are read after each of these turns.
     fn read_until<const N: usize>(turns: [u64; N]) -> [Instant; N] {
-        let mut lag = TaskLag::new();
+        let mut lag = TaskLag::default();
         let mut last = at(0);
         turns.map(at).map(|now| {
             lag.plan_turn(last, at(500), true);
@@ -133,7 +126,7 @@ mod tests {
 
     #[test]
     fn task_that_has_not_run_has_read_nothing() {
-        let mut lag = TaskLag::new();
+        let mut lag = TaskLag::default();
         lag.on_timer_needed(at(10));
 
         assert_eq!(lag.read_until(at(20)), at(20));

@@ -35,14 +35,14 @@ pub(super) struct Open<C> {
 }
 
 impl<C> TaskState<C> {
-    pub(super) const fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             connections: Vec::new(),
             new_calls: Vec::new(),
             polls: 0,
             has_missed_call: false,
             wakes_at: None,
-            lag: TaskLag::new(),
+            lag: TaskLag::default(),
             waker: None,
         }
     }

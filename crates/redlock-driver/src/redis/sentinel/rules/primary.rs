@@ -39,7 +39,7 @@ use super::{
 ///   If that sentinel fails, the others have [`AGREEMENT_TIMEOUT`] to name the new primary.
 /// - If the primary cannot be reached and half of the sentinels that reply name another, that
 ///   counts as a failover too. After [`AGREEMENT_TIMEOUT`] the primary of the majority is used.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct SentinelMachine {
     /// The name of the primary in the configuration of the sentinels.
     service: Arc<str>,
@@ -85,15 +85,7 @@ impl SentinelMachine {
         Self {
             service: service.into(),
             roster: Roster::new(names),
-            replica_rule: ReplicaRule::default(),
-            leaves_out_replica: false,
-            late_replicas_at: None,
-            open_time: None,
-            decide_at: None,
-            in_use: None,
-            expected_at: None,
-            is_failover: false,
-            term: 0,
+            ..Self::default()
         }
     }
 

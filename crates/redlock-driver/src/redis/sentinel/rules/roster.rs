@@ -29,7 +29,7 @@ use super::{Peer, Primary, SentinelReply, SentinelReport};
 ///   two seconds, drops none that works.
 /// - A sentinel that another one reports as down counts as failed until its first report, so no
 ///   call waits for it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Roster {
     /// Those of the URL come first.
     sentinels: Vec<Sentinel>,

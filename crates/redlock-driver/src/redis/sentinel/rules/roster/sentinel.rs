@@ -18,7 +18,7 @@ use crate::redis::sentinel::rules::{
 ///
 /// It is *pending* until its first report or failure. From then on, it *replies* or has *failed*.
 /// A sentinel that has failed keeps what it said last.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Sentinel {
     /// Its index in the URL, or a higher number that is used once.
     key: usize,
@@ -67,16 +67,7 @@ impl Sentinel {
         Self {
             key,
             name,
-            discovered_as: None,
-            id: None,
-            report: None,
-            listing: None,
-            replicas: None,
-            was_reset: false,
-            failure: None,
-            unusable_since: None,
-            round_trip: Duration::ZERO,
-            schedule: Schedule::default(),
+            ..Self::default()
         }
     }
 
