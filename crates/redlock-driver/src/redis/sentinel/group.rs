@@ -226,7 +226,7 @@ impl Member {
         if let Some(until) = view.covered_until
             && let Some(member) = state.member_mut(&self.signal)
         {
-            member.on_covered(until);
+            member.uncovered_reply_at.take_if(|at| *at <= until);
         }
         Some(view)
     }
@@ -237,7 +237,7 @@ impl Member {
         let mut state = lock(&self.group.state);
         state.machine.cover(now, reply_at);
         if let Some(member) = state.member_mut(&self.signal) {
-            member.await_cover(reply_at);
+            member.uncovered_reply_at = member.uncovered_reply_at.max(Some(reply_at));
         }
         drop(state);
 
@@ -319,18 +319,6 @@ impl MemberState {
         Self {
             signal: Arc::clone(signal),
             uncovered_reply_at: None,
-        }
-    }
-
-    fn await_cover(&mut self, reply_at: Instant) {
-        if self.uncovered_reply_at.is_none_or(|at| at < reply_at) {
-            self.uncovered_reply_at = Some(reply_at);
-        }
-    }
-
-    fn on_covered(&mut self, until: Instant) {
-        if self.uncovered_reply_at.is_some_and(|at| at <= until) {
-            self.uncovered_reply_at = None;
         }
     }
 }

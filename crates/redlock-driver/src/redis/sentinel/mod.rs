@@ -25,7 +25,7 @@ use std::mem::DropGuard;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use redis::{ConnectionAddr, Value, cmd};
+use redis::{Value, cmd};
 use redlock_core::{Cause, CauseKind, ConfigError, Instant, Party, Problem, printable};
 
 use self::group::Group;
@@ -87,13 +87,10 @@ impl Sentinels {
         if sentinels.is_empty() {
             return Err(invalid("no sentinel is given"));
         }
-        match primary.client().get_connection_info().addr() {
-            ConnectionAddr::Tcp(..) | ConnectionAddr::TcpTls { .. } => {}
-            _ => {
-                return Err(invalid(
-                    "sentinels name hosts and ports, so the primary cannot be a Unix socket",
-                ));
-            }
+        if primary.host_and_port().is_none() {
+            return Err(invalid(
+                "sentinels name hosts and ports, so the primary cannot be a Unix socket",
+            ));
         }
 
         Ok(Self(Arc::new(SentinelsInner {
@@ -109,12 +106,7 @@ impl Sentinels {
     /// The name for logs: `service@host:port,host:port`. It does not depend on the order of the
     /// sentinels.
     pub(crate) fn name(&self) -> Arc<str> {
-        let mut sentinels: Vec<_> = self
-            .0
-            .sentinels
-            .iter()
-            .map(|sentinel| node_name(sentinel.client()))
-            .collect();
+        let mut sentinels: Vec<_> = self.names().collect();
         sentinels.sort();
         sentinels.dedup();
         printable(&format!("{}@{}", self.0.service, sentinels.join(","))).into()
@@ -128,8 +120,7 @@ impl Sentinels {
             return member;
         }
 
-        let names = self.0.sentinels.iter().map(|it| node_name(it.client()));
-        let machine = SentinelMachine::new(&self.0.service, names);
+        let machine = SentinelMachine::new(&self.0.service, self.names());
         let here = runtime
             .here()
             .map(|here| Box::new(here) as Box<dyn Any + Send + Sync>);
@@ -324,18 +315,16 @@ impl Sentinels {
         Some(group.read(|machine| machine.roster().explain()))
     }
 
+    /// Returns the names of the sentinels of the URL, in its order.
+    fn names(&self) -> impl Iterator<Item = Arc<str>> {
+        self.0.sentinels.iter().map(|it| node_name(it.client()))
+    }
+
     /// Returns the hosts of the URL. The certificate of a server that they name may be for one of
     /// them.
     fn hosts(&self) -> impl Iterator<Item = &str> {
-        self.0
-            .sentinels
-            .iter()
-            .filter_map(|it| match it.client().get_connection_info().addr() {
-                ConnectionAddr::Tcp(host, _) | ConnectionAddr::TcpTls { host, .. } => {
-                    Some(host.as_str())
-                }
-                _ => None,
-            })
+        let addresses = self.0.sentinels.iter().filter_map(Server::host_and_port);
+        addresses.map(|(host, _port)| host)
     }
 
     /// Returns the groups of the runtime that is running here.

@@ -136,12 +136,9 @@ impl InstanceFields {
             Link::DownTooLong
         } else if has_never_had_link && info_age <= MAX_FIRST_SYNC_INFO_AGE {
             Link::FirstSync
-        } else if is_first_info {
-            Link::Down { upstream: None }
         } else {
-            Link::Down {
-                upstream: self.upstream(),
-            }
+            let upstream = self.upstream().filter(|_| !is_first_info);
+            Link::Down { upstream }
         }
     }
 
@@ -152,10 +149,7 @@ impl InstanceFields {
     }
 
     fn run_id(&self) -> Option<&str> {
-        match self.text("runid") {
-            "" => None,
-            run_id => Some(run_id),
-        }
+        Some(self.text("runid")).filter(|run_id| !run_id.is_empty())
     }
 
     fn has_flag(&self, flag: &str) -> bool {

@@ -14,9 +14,7 @@ use super::replies::InstanceFields;
 use super::rules::roster::MAX_SENTINELS;
 use super::rules::survey::Survey;
 use super::rules::{Listing, Monitoring};
-use crate::redis::connect::dial::Attempt;
-use crate::redis::connect::server::Server;
-use crate::redis::connect::{node_name, query_each_address};
+use crate::redis::connect::{Attempt, Server, query_each_address};
 use crate::redis::socket::{Connect, PushSender};
 use crate::runtime::timeout::timeout_at;
 
@@ -83,8 +81,8 @@ impl Sentinels {
         }
 
         // If a host of the URL is silent, it must not be awaited a second time.
-        for host in &self.0.sentinels {
-            peers.remove(&node_name(host.client()));
+        for name in self.names() {
+            peers.remove(&name);
         }
         peers
     }

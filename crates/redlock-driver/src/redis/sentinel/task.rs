@@ -4,6 +4,7 @@
 //! of the sentinels to follow, each with a *key*. Calls to the primary wait for the reports of all
 //! sentinels that are not reported as failed.
 
+use std::collections::BTreeMap;
 use std::future::{pending, poll_fn};
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -34,7 +35,7 @@ use crate::runtime::{Runtime, lock, random_seed, timeout};
 /// members.
 pub(super) async fn follow<R: Connect>(runtime: &R, sentinels: &Sentinels, group: &Arc<Group>) {
     let settings = &Mutex::default();
-    let mut followers = Vec::<RunningFollower<'_>>::new();
+    let mut followers = BTreeMap::new();
     let mut timer = MovableSleep::default();
 
     poll_fn(|cx| {
@@ -45,46 +46,30 @@ pub(super) async fn follow<R: Connect>(runtime: &R, sentinels: &Sentinels, group
 
         // The machine adds and drops sentinels.
         let wanted = followed_addresses(group);
-        followers.retain(|follower| wanted.iter().any(|it| it.key == follower.key));
-        for FollowedAddress { key, peer } in wanted {
-            let is_running = followers.iter().any(|it| it.key == key);
-            if !is_running {
-                let follower = Follower {
-                    runtime,
-                    sentinels,
-                    group,
-                    settings,
-                    key,
-                };
-                let future = follower.run(peer).boxed();
-                followers.push(RunningFollower { key, future });
-            }
+        followers.retain(|key, _| wanted.iter().any(|(it, _)| it == key));
+        for (key, peer) in wanted {
+            let follower = Follower {
+                runtime,
+                sentinels,
+                group,
+                settings,
+                key,
+            };
+            followers
+                .entry(key)
+                .or_insert_with(|| follower.run(peer).boxed());
         }
 
-        followers.retain_mut(|follower| follower.future.poll_unpin(cx).is_pending());
+        followers.retain(|_, follower| follower.poll_unpin(cx).is_pending());
         poll_timeout(runtime, group, &mut timer, cx);
         Poll::Pending
     })
     .await;
 }
 
-/// An address in the roster.
-struct FollowedAddress {
-    key: usize,
-    /// `None` for an address of the URL.
-    peer: Option<Peer>,
-}
-
-struct RunningFollower<'a> {
-    key: usize,
-    future: BoxFuture<'a, ()>,
-}
-
-fn followed_addresses(group: &Group) -> Vec<FollowedAddress> {
-    let address = |sentinel: &Sentinel| FollowedAddress {
-        key: sentinel.key(),
-        peer: sentinel.discovered_as().cloned(),
-    };
+/// Returns each key in the roster with its address. `None` stands for an address of the URL.
+fn followed_addresses(group: &Group) -> Vec<(usize, Option<Peer>)> {
+    let address = |sentinel: &Sentinel| (sentinel.key(), sentinel.discovered_as().cloned());
     group.read(|machine| machine.roster().iter().map(address).collect())
 }
 

@@ -140,9 +140,8 @@ impl SentinelMachine {
         }
         self.roster.forget_removed();
 
-        if self.decide_at.is_none() {
-            self.decide_at = Some(now.saturating_add(FIRST_REPORTS_TIMEOUT));
-        }
+        let decide_at = now.saturating_add(FIRST_REPORTS_TIMEOUT);
+        self.decide_at.get_or_insert(decide_at);
 
         // The sentinel is back or has listed its peers, so there may be further sentinels to ask.
         if effect.affects_roster {
@@ -165,7 +164,9 @@ impl SentinelMachine {
         if has_forgotten_primary {
             self.roster.forget_failed();
         }
-        self.roster.update_after_failure();
+
+        // Unlike a reply, a failure cannot show that an address has led to another sentinel before.
+        self.roster.update(None);
     }
 
     /// Notes whether a connection to this primary was opened.
@@ -186,7 +187,7 @@ impl SentinelMachine {
     /// Plans the queries for a reply of the primary that was read at this time, or is expected
     /// then.
     pub(crate) fn cover(&mut self, now: Instant, reply_at: Instant) {
-        self.expected_at = Some(self.expected_at.map_or(reply_at, |at| at.max(reply_at)));
+        self.expected_at = self.expected_at.max(Some(reply_at));
         self.roster.cover(now, reply_at);
     }
 
@@ -372,11 +373,8 @@ impl SentinelMachine {
     /// Returns the address of each sentinel, and until when its report covers replies.
     fn each_covers_until(&self) -> Vec<(Arc<str>, Option<Instant>)> {
         let entry = |sentinel: &Sentinel| {
-            let until = if self.rules_out_failover(sentinel) {
-                sentinel.covers_until()
-            } else {
-                None
-            };
+            let rules_out_failover = self.rules_out_failover(sentinel);
+            let until = sentinel.covers_until().filter(|_| rules_out_failover);
             (Arc::clone(sentinel.name()), until)
         };
         self.roster.iter().map(entry).collect()

@@ -192,10 +192,7 @@ impl Reports<'_> {
             None => None,
         };
 
-        match asked_at {
-            Some(asked_at) => LeftOut::Until(covered_until(asked_at)),
-            None => LeftOut::No,
-        }
+        asked_at.map_or(LeftOut::No, |at| LeftOut::Until(covered_until(at)))
     }
 
     /// Returns what each sentinel that replies says about the replica with these names.

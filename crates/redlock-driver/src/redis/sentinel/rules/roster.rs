@@ -102,12 +102,6 @@ impl Roster {
         }
     }
 
-    /// Adds and drops sentinels after a failure. Unlike a reply, that cannot show that an address
-    /// has led to another sentinel before.
-    pub(super) fn update_after_failure(&mut self) {
-        self.update(None);
-    }
-
     /// Adds and drops sentinels by their listings. `former` is what was known of a sentinel to
     /// which an address of the URL does not lead any more.
     pub(super) fn update(&mut self, former: Option<&Sentinel>) {
@@ -361,11 +355,8 @@ impl Roster {
 
     /// Returns what the sentinels say about the replicas of a primary, if any has listed them.
     pub(crate) fn replica_reports(&self, primary: &Primary) -> Option<Reports<'_>> {
-        let all: Vec<_> = self
-            .sentinels
-            .iter()
-            .filter_map(|it| it.replicas_of(primary))
-            .collect();
+        let list_of = |it| Sentinel::replicas_of(it, primary);
+        let all: Vec<_> = self.iter().filter_map(list_of).collect();
         if all.is_empty() {
             return None;
         }
@@ -377,10 +368,7 @@ impl Roster {
         Some(Reports {
             primary: primary.name(),
             is_reconfiguring,
-            current: with_lists
-                .iter()
-                .filter_map(|it| it.replicas_of(primary))
-                .collect(),
+            current: with_lists.into_iter().filter_map(list_of).collect(),
             all,
             has_each_list: self.not_failed().all(has_list),
             electorate: self.electorate(),

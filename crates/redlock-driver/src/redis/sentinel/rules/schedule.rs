@@ -30,7 +30,7 @@ impl Schedule {
     /// Plans a query that covers a reply of the primary that was read at `reply_at`, or is expected
     /// then.
     pub(crate) fn cover(&mut self, now: Instant, reply_at: Instant) {
-        self.expected_at = Some(self.expected_at.map_or(reply_at, |at| at.max(reply_at)));
+        self.expected_at = self.expected_at.max(Some(reply_at));
 
         let is_covered = self
             .asked_at
@@ -63,11 +63,7 @@ impl Schedule {
         self.asked_at = Some(now);
 
         let expects_later_reply = self.expected_at.is_some_and(|at| at > covered_until(now));
-        self.due_at = if expects_later_reply {
-            Some(now.saturating_add(BUSY_QUERY_INTERVAL))
-        } else {
-            None
-        };
+        self.due_at = expects_later_reply.then(|| now.saturating_add(BUSY_QUERY_INTERVAL));
     }
 
     /// Notes the first query of a connection. Later ones on the connection before it will have no

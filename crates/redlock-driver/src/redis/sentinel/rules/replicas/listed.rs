@@ -113,27 +113,13 @@ impl Link {
     fn sync_state(&self, is_other_server: impl Fn(&str) -> bool) -> SyncState {
         match self {
             Self::Unknown => SyncState::InSync,
-            Self::Up {
-                upstream,
-                is_first_info,
-            } => {
-                if !is_other_server(upstream) {
-                    SyncState::InSync
-                } else if *is_first_info {
-                    // A failover may have made it follow the new primary right after that `INFO`.
-                    SyncState::MayHaveCaughtUp
-                } else {
-                    SyncState::OutOfSync
-                }
-            }
-            Self::Down { upstream } => {
-                // A link to another server brings no writes of the primary when it is up again.
-                if upstream.as_deref().is_some_and(is_other_server) {
-                    SyncState::OutOfSync
-                } else {
-                    SyncState::MayHaveCaughtUp
-                }
-            }
+            Self::Up { upstream, .. } if !is_other_server(upstream) => SyncState::InSync,
+            // A failover may have made it follow the new primary right after that `INFO`.
+            Self::Up { is_first_info, .. } if *is_first_info => SyncState::MayHaveCaughtUp,
+            Self::Up { .. } => SyncState::OutOfSync,
+            // A link to another server brings no writes of the primary when it is up again.
+            Self::Down { upstream: Some(it) } if is_other_server(it) => SyncState::OutOfSync,
+            Self::Down { .. } => SyncState::MayHaveCaughtUp,
             Self::FirstSync | Self::DownTooLong => SyncState::OutOfSync,
         }
     }

@@ -107,10 +107,8 @@ impl Sentinel {
         };
 
         // Behind a load balancer, each connection may lead to another sentinel.
-        let is_other_sentinel = match (reply.id(), self.id()) {
-            (Some(new), Some(old)) => new != old,
-            _ => false,
-        };
+        let ids = reply.id().zip(self.id());
+        let is_other_sentinel = ids.is_some_and(|(new, old)| new != old);
         if is_other_sentinel {
             effect.former = Some(self.clone());
             self.report = None;
@@ -313,10 +311,7 @@ impl Sentinel {
     /// Returns when it was last asked, if it has reported then that it replaces its primary.
     pub(crate) fn failover_reported_at(&self) -> Option<Instant> {
         let report = self.report.as_ref()?;
-        match report.value.stage {
-            FailoverStage::Started => Some(report.asked_at),
-            FailoverStage::None | FailoverStage::Promoted => None,
-        }
+        (report.value.stage == FailoverStage::Started).then_some(report.asked_at)
     }
 
     /// Returns whether it still makes the replicas follow the primary that it has promoted.

@@ -67,7 +67,7 @@ fn tell_with(roster: &mut Roster, key: usize, change: impl FnOnce(&mut SentinelR
 
 fn fail(roster: &mut Roster, key: usize) {
     roster.get_mut(key).unwrap().on_failure(no_report());
-    roster.update_after_failure();
+    roster.update(None);
 }
 
 fn followed(roster: &Roster) -> Vec<&str> {
