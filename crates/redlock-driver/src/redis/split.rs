@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use redis::{Value, cmd};
 
-use super::connect::{Attempt, Purpose, Server, query_each_address, query_run};
+use super::connect::{Attempt, Purpose, Server, query_each_address, query_run_id};
 use super::endpoint::Endpoint;
 use super::sentinel::{Agreement, Sentinels, Survey};
 use super::socket::{Connect, Connection};
@@ -106,8 +106,8 @@ impl SplitSearch {
         // Behind a balancer, all servers have one address.
         let mut servers = BTreeSet::new();
         for (address, connection) in &with_key {
-            let reply = timeout_at(runtime, deadline, query_run(connection)).await;
-            let text = match reply.and_then(|reply| reply.ok()?.run?.id) {
+            let reply = timeout_at(runtime, deadline, query_run_id(connection)).await;
+            let text = match reply.flatten() {
                 Some(run_id) => format!("{address} with the run_id {run_id}"),
                 None => address.to_string(),
             };

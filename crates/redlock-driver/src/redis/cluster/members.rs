@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use redis::{Value, cmd};
+use redis::cmd;
 use redlock_core::{Cause, CauseKind, Instant, Party, Problem};
 use tracing::warn;
 
@@ -294,11 +294,8 @@ impl Members {
         let connection = connected.map_err(|cause| explain_refusal(cause, member))?;
 
         let command = cmd("CLUSTER").arg("SLOTS").to_owned();
-        let reply = connection
-            .call(command)
-            .await
-            .and_then(Value::extract_error)
-            .map_err(|error| explain_refusal(server.explain_reply(error), member))?;
+        let reply = server.check_reply(connection.call(command).await);
+        let reply = reply.map_err(|cause| explain_refusal(cause, member))?;
 
         let Some(map) = SlotMap::parse(&reply, member) else {
             return Err(Cause::new(CauseKind::UnexpectedReply));

@@ -1,7 +1,6 @@
 //! Credentials that a provider returns anew for each connection.
 
 use std::error::Error as _;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::{fmt, mem};
@@ -12,7 +11,7 @@ use redlock_core::{Cause, Instant, Problem};
 use tracing::warn;
 
 use super::dial::without_panic;
-use super::url::node_name;
+use super::url::{fixed_part, node_name, settings_of, with_settings};
 use crate::io_cause::io_cause;
 use crate::log_target;
 use crate::redis::codec;
@@ -108,16 +107,13 @@ impl Login {
             );
         }
 
-        let info = client.get_connection_info().clone();
-        let mut settings = info
-            .redis_settings()
-            .clone()
-            .set_password(credentials.password());
+        let mut settings = settings_of(client).clone();
+        settings = settings.set_password(credentials.password());
         if !credentials.username().is_empty() {
             settings = settings.set_username(credentials.username());
         }
 
-        Client::open(info.set_redis_settings(settings))
+        with_settings(client, settings)
             .map(|client| (client, failure))
             .map_err(|error| codec::connect_cause(&error, self.password().as_deref()))
     }
@@ -165,12 +161,6 @@ pub(super) fn reason(error: &RedisError) -> String {
             io_cause(error).map_or_else(|| error.kind().to_string(), |cause| cause.brief())
         }
         None if error.source().is_some() => error.category().to_owned(),
-        // The fixed first part. The rest is the error's kind and details.
-        None => error
-            .to_string()
-            .split(" - ")
-            .next()
-            .unwrap_or_default()
-            .to_owned(),
+        None => fixed_part(&error.to_string()).to_owned(),
     }
 }

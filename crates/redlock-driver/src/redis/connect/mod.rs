@@ -14,7 +14,7 @@ pub use self::credentials::{CredentialsFn, credentials_fn};
 pub(crate) use self::dial::{Attempt, OnDnsFailure, Progress, backoff, no_connection, within};
 pub use self::dial::{CONNECT_TIMEOUT, DIAL_TIMEOUT, Resolved, Resolver};
 pub(crate) use self::purpose::Purpose;
-pub(crate) use self::queries::{call, query_info, query_run};
+pub(crate) use self::queries::{call, query_info, query_run_id};
 pub(crate) use self::query_dial::{LastQueryDial, QueryDial};
 pub(crate) use self::server::Server;
 pub(crate) use self::survey::{query_at_once, query_each_address};

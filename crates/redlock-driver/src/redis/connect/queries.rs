@@ -5,30 +5,23 @@ use redlock_core::{Cause, CauseKind, ConnectStep, Reply};
 use crate::redis::codec::{self, PackedPipeline, ServerState};
 use crate::redis::socket::Connection;
 
-/// Asks a server for its run.
+/// Returns the `run_id` of a server, if it tells that.
+pub(crate) async fn query_run_id(connection: &impl Connection) -> Option<Box<str>> {
+    let server = query_info(connection, [b"INFO", b"server"]).await;
+    server.ok()?.run?.id
+}
+
+/// Sends the words of one `INFO`, and reads its reply.
 ///
 /// # Errors
 /// The cause, if the connection broke.
-pub(crate) async fn query_run(connection: &impl Connection) -> Result<ServerState, Cause> {
-    let mut commands = PackedPipeline::with_capacity(1);
-    commands.push([&b"INFO"[..], b"server"], 0);
-    read_info(connection, commands).await
-}
-
-/// Asks a server for the default sections of `INFO`.
-///
-/// # Errors
-/// The cause, if the connection broke.
-pub(crate) async fn query_info(connection: &impl Connection) -> Result<ServerState, Cause> {
-    let mut commands = PackedPipeline::with_capacity(1);
-    commands.push([&b"INFO"[..]], 0);
-    read_info(connection, commands).await
-}
-
-async fn read_info(
+pub(crate) async fn query_info<const N: usize>(
     connection: &impl Connection,
-    commands: PackedPipeline,
+    words: [&[u8]; N],
 ) -> Result<ServerState, Cause> {
+    let mut commands = PackedPipeline::with_capacity(1);
+    commands.push(words, 0);
+
     let mut server = ServerState::default();
     for reply in call(connection, commands).await? {
         server.add_info(&reply);

@@ -8,7 +8,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use redis::{Client, ConnectionAddr, RedisError, RedisResult, StreamingCredentialsProvider};
+use redis::{Client, ConnectionAddr, RedisError, RedisResult, StreamingCredentialsProvider, Value};
 use redlock_core::{Cause, CauseKind, ConnectStep, Problem};
 
 use super::credentials::Login;
@@ -18,7 +18,7 @@ use super::query_dial::LastQueryDial;
 #[cfg(feature = "certificates")]
 use super::tls::Certificates;
 use super::tls::{OtherNames, is_for_another_name};
-use super::url::{client_at, is_tls, node_name};
+use super::url::{client_at, is_tls, node_name, settings_of, with_settings};
 use crate::redis::codec;
 use crate::redis::socket::{Connect, Route};
 
@@ -291,25 +291,21 @@ impl Server {
         }
     }
 
-    /// Converts the error of a query while connecting. A missing login gets the kind that it has
-    /// for the command of a lease.
-    pub(in crate::redis) fn explain_reply(&self, error: RedisError) -> Cause {
-        if error.code() == Some("NOAUTH") {
-            codec::query_cause(error)
-        } else {
-            self.explain(&error)
+    /// Turns the error in the reply to a query while connecting into a cause without the password.
+    /// A missing login gets the kind that it has for the command of a lease.
+    pub(in crate::redis) fn check_reply(&self, reply: RedisResult<Value>) -> Result<Value, Cause> {
+        match reply.and_then(Value::extract_error) {
+            Ok(value) => Ok(value),
+            Err(error) if error.code() == Some("NOAUTH") => Err(codec::query_cause(error)),
+            Err(error) => Err(self.explain(&error)),
         }
     }
 
     /// Converts an error of the attempt to connect, without the password.
     pub(in crate::redis) fn explain(&self, error: &RedisError) -> Cause {
         let provided = self.login.as_ref().and_then(|login| login.password());
-        let password = provided.as_deref().or_else(|| {
-            self.client
-                .get_connection_info()
-                .redis_settings()
-                .password()
-        });
+        let in_address = settings_of(&self.client).password();
+        let password = provided.as_deref().or(in_address);
         codec::connect_cause(error, password)
     }
 }
@@ -351,12 +347,9 @@ async fn open_as<R: Connect>(
     let mut client = Cow::Borrowed(client);
     if !purpose.is_requests() {
         // Only RESP3 has push messages.
-        let info = client.get_connection_info().clone();
-        let settings = info
-            .redis_settings()
-            .clone()
-            .set_protocol(redis::ProtocolVersion::RESP3);
-        client = Cow::Owned(Client::open(info.set_redis_settings(settings))?);
+        let settings = settings_of(&client).clone();
+        let settings = settings.set_protocol(redis::ProtocolVersion::RESP3);
+        client = Cow::Owned(with_settings(&client, settings)?);
     }
 
     // The `redis` crate checks the certificate against the client's host. So the client gets `name`

@@ -30,7 +30,6 @@ use redlock_core::{Cause, CauseKind, ConfigError, Instant, Party, Problem, print
 
 use self::group::Group;
 pub(crate) use self::group::Member;
-use self::queries::value_or_cause;
 pub(crate) use self::rules::failover::{FailoverState, ViewChange};
 use self::rules::primary::SentinelMachine;
 pub(crate) use self::rules::survey::{Agreement, Survey};
@@ -236,7 +235,7 @@ impl Sentinels {
 
         let connect = async {
             let connection = server.connect(runtime, attempt, purpose).await?;
-            match value_or_cause(connection.call(cmd("ROLE")).await, &server)? {
+            match server.check_reply(connection.call(cmd("ROLE")).await)? {
                 Value::Array(role) => match role.first() {
                     Some(Value::BulkString(word)) if word == b"master" => Ok(connection),
                     _ => Err(Problem::NotPrimary.cause()),
@@ -278,9 +277,7 @@ impl Sentinels {
         if let Ok(primary) = within(runtime, DIAL_TIMEOUT, &Progress::default(), connect).await {
             // Kvrocks refuses a wait for no replica.
             let reply = primary.call(cmd("WAIT").arg(1).arg(1).to_owned()).await;
-            let refusal = value_or_cause(reply, &self.0.primary)
-                .err()
-                .filter(is_refusal);
+            let refusal = self.0.primary.check_reply(reply).err().filter(is_refusal);
             member.set_wait_refusal(runtime.now(), refusal);
         }
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use redis::{Client, FromRedisValue, PushInfo, PushKind, RedisResult, Value, cmd};
+use redis::{FromRedisValue, PushInfo, PushKind, Value, cmd};
 use redlock_core::{Cause, CauseKind, Instant, Problem};
 
 use super::Sentinels;
@@ -16,9 +16,8 @@ use super::rules::{
     FailoverStage, Listing, PeerQuery, Primary, SentinelQuery, SentinelReply, SentinelReport,
 };
 use crate::redis::codec::is_refusal;
-use crate::redis::connect::Purpose;
-use crate::redis::connect::dial::Attempt;
-use crate::redis::connect::server::Server;
+use crate::redis::connect::url::{settings_of, with_settings};
+use crate::redis::connect::{Attempt, Purpose, Server};
 use crate::redis::socket::{Connect, Connection, PushSender};
 
 /// An open connection to a sentinel.
@@ -51,7 +50,7 @@ impl Sentinels {
         let first = Box::pin(self.open_as(runtime, sentinel.clone(), attempt, pushes)).await;
 
         // A sentinel that wants a login, and has none of its own, gets that of the primary.
-        let settings = sentinel.client().get_connection_info().redis_settings();
+        let settings = settings_of(sentinel.client());
         let may_log_in = self.0.shares_login && settings.password().is_none();
         let needs_login = match &first {
             Ok((_, report)) => report.wants_login,
@@ -73,13 +72,10 @@ impl Sentinels {
     /// Returns the address of a sentinel with the credentials of the primary.
     fn with_login_of_primary(&self, sentinel: &Server) -> Result<Server, Cause> {
         let primary = &self.0.primary;
-        let settings = primary.client().get_connection_info().redis_settings();
         // Sentinels have no `SELECT`.
-        let login = settings.clone().set_db(0);
+        let login = settings_of(primary.client()).clone().set_db(0);
 
-        let address = sentinel.client().get_connection_info().clone();
-        let client = Client::open(address.set_redis_settings(login))
-            .map_err(|error| primary.explain(&error))?;
+        let client = with_settings(sentinel.client(), login).map_err(|it| primary.explain(&it))?;
         Ok(primary.at(client))
     }
 
@@ -124,7 +120,7 @@ impl Sentinels {
 
         let refusal = subscribed
             .into_iter()
-            .find_map(|it| value_or_cause(it, &opened.server).err());
+            .find_map(|it| opened.server.check_reply(it).err());
         if refusal.is_some() {
             opened.is_subscribed = false;
         }
@@ -294,7 +290,8 @@ impl<C: Connection> SentinelConnection<C> {
     /// Sends a subcommand of `SENTINEL`, and parses its reply.
     pub(super) async fn query<T: FromRedisValue>(&self, words: &[&str]) -> Result<T, Cause> {
         let command = cmd("SENTINEL").arg(words).to_owned();
-        let reply = value_or_cause(self.connection.call(command).await, &self.server)?;
+        let reply = self.connection.call(command).await;
+        let reply = self.server.check_reply(reply)?;
         redis::from_redis_value(reply).map_err(|_| Cause::new(CauseKind::UnexpectedReply))
     }
 }
@@ -329,13 +326,6 @@ fn lists_want_login(reply: &SentinelReply) -> bool {
 
 fn wants_login(cause: &Cause) -> bool {
     cause.problem() == Problem::NoPassword || cause.problem().is_forbidden()
-}
-
-/// Turns an error of the connection or of the server into a cause without the password.
-pub(super) fn value_or_cause(reply: RedisResult<Value>, server: &Server) -> Result<Value, Cause> {
-    reply
-        .and_then(Value::extract_error)
-        .map_err(|error| server.explain_reply(error))
 }
 
 /// A sentinel sends `+elected-leader` with the first step of a failover, even if that is forced.

@@ -21,7 +21,7 @@ pub(super) async fn find_new_primary<R: Connect>(
             let connected = host.connect(runtime, &attempt, Purpose::Requests).await;
             let connection = connected.ok()?;
 
-            if let Ok(server) = query_info(&connection).await {
+            if let Ok(server) = query_info(&connection, [b"INFO"]).await {
                 return Some((connection, server.replication_ids?));
             }
         }

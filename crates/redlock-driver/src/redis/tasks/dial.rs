@@ -16,7 +16,7 @@ use super::{current_primary, server_queries};
 use crate::redis::codec::{self, Greeting};
 use crate::redis::connect::{
     Attempt, CONNECT_TIMEOUT, DIAL_TIMEOUT, Progress, Purpose, Resolved, backoff, no_connection,
-    query_run, within,
+    query_run_id, within,
 };
 use crate::redis::endpoint::Endpoint;
 use crate::redis::sentinel::{Primary, SentinelVerdict, Sentinels};
@@ -238,8 +238,7 @@ async fn run_id(
     limit: Duration,
 ) -> Option<Box<str>> {
     let deadline = runtime.now().saturating_add(limit);
-    let reply = timeout::timeout_at(runtime, deadline, query_run(connection)).await?;
-    reply.ok()?.run?.id
+    timeout::timeout_at(runtime, deadline, query_run_id(connection)).await?
 }
 
 /// How long a query on a new connection may take. No caller waits for it.

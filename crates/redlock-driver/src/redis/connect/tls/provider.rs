@@ -32,7 +32,7 @@ struct Last {
     /// The last usable certificates. Connections are opened with them while files that are being
     /// replaced are incomplete or do not match.
     usable: Option<TlsCertificates>,
-    /// Why the last ones of the provider were not usable.
+    /// Why these are still in use, if the provider has failed since.
     failure: Option<String>,
 }
 
@@ -50,12 +50,7 @@ impl Certificates {
 
     /// Returns why the previous certificates are in use, if they are.
     pub(crate) fn failure(&self) -> Option<String> {
-        let last = lock(&self.last);
-        if last.usable.is_some() {
-            last.failure.clone()
-        } else {
-            None
-        }
+        lock(&self.last).failure.clone()
     }
 
     /// Returns the same client with the current certificates.
@@ -92,13 +87,10 @@ impl Certificates {
     /// failures in a row, only the first is logged.
     fn use_previous(&self, client: &Client, reason: &str) -> Result<TlsCertificates, Cause> {
         let mut last = lock(&self.last);
+        let previous = last.usable.clone().ok_or_else(|| no_certificates(reason))?;
         let last_failure = last.failure.replace(reason.to_owned());
-        let previous = last.usable.clone();
         drop(last);
 
-        let Some(previous) = previous else {
-            return Err(no_certificates(reason));
-        };
         if last_failure.is_none() {
             warn!(
                 target: log_target::CERTIFICATES, node = %node_name(client), cause = %reason,

@@ -13,7 +13,7 @@ pub(super) use self::server::client_at;
 #[cfg(feature = "certificates")]
 pub(crate) use self::server::with_certificates;
 use self::server::{DELIMITER, HIDDEN, has_delimiter_in_credentials, is_host_and_port, parse_url};
-pub(crate) use self::server::{is_tls, node_name, usable};
+pub(crate) use self::server::{fixed_part, is_tls, node_name, settings_of, usable, with_settings};
 
 /// What a URL names.
 pub(crate) enum Deployment {
@@ -182,18 +182,17 @@ impl<'a> Parts<'a> {
         let has_port = host.contains(':') && !host.ends_with(']');
         let default_port = if has_port { "" } else { ":26379" };
         let client = self.client(&format!("{host}{default_port}"))?;
-        let info = client.get_connection_info().clone();
 
         let user = self.option(&["sentinelusername"]);
         let password = self.option(&["sentinelpassword"]);
-        let settings = info.redis_settings().clone();
+        let settings = settings_of(&client).clone();
         let settings = match (user, password) {
             (Some(user), Some(password)) => settings.set_username(user).set_password(password),
             (Some(_), None) => return Err("sentinel_username needs sentinel_password".into()),
             (None, Some(password)) => settings.set_password(password),
             (None, None) => settings,
         };
-        Client::open(info.set_redis_settings(settings)).map_err(|error| error.category().into())
+        with_settings(&client, settings).map_err(|error| error.category().into())
     }
 
     fn server(&self, host: &str, database: &str) -> Result<Client, Box<str>> {

@@ -4,7 +4,7 @@ use std::net::Ipv6Addr;
 use std::sync::Arc;
 
 use redis::io::tcp::TcpSettings;
-use redis::{Client, ConnectionAddr, RedisResult};
+use redis::{Client, ConnectionAddr, RedisConnectionInfo, RedisResult};
 use redlock_core::{ConfigError, printable};
 
 use super::options::{refusal, split};
@@ -60,7 +60,7 @@ pub(crate) fn parse_url(url: &str) -> Result<Client, ConfigError> {
         return Err(invalid(SEVERAL_HOSTS));
     }
 
-    let client = Client::open(url).map_err(|error| match reason(&error.to_string()) {
+    let client = Client::open(url).map_err(|error| match fixed_part(&error.to_string()) {
         text if text.contains("the feature is not enabled") => invalid(
             "TLS needs the feature `rustls` of your adapter, as in features = [\"rustls\"] for redlock-tokio",
         ),
@@ -74,7 +74,7 @@ pub(crate) fn parse_url(url: &str) -> Result<Client, ConfigError> {
         .get_connection_info()
         .clone()
         .set_tcp_settings(TcpSettings::default().set_nodelay(true));
-    Client::open(info).map_err(|error| invalid(reason(&error.to_string())))
+    Client::open(info).map_err(|error| invalid(fixed_part(&error.to_string())))
 }
 
 /// Returns a client with the same settings for another server.
@@ -96,6 +96,17 @@ pub(crate) fn client_at(client: &Client, host: String, port: u16) -> RedisResult
     Client::open(info.set_addr(address))
 }
 
+/// Returns the login, the database and the protocol of a client.
+pub(crate) fn settings_of(client: &Client) -> &RedisConnectionInfo {
+    client.get_connection_info().redis_settings()
+}
+
+/// Returns a client for the same server with these settings.
+pub(crate) fn with_settings(client: &Client, settings: RedisConnectionInfo) -> RedisResult<Client> {
+    let info = client.get_connection_info().clone();
+    Client::open(info.set_redis_settings(settings))
+}
+
 /// Returns the same client with these certificates.
 #[cfg(feature = "certificates")]
 pub(crate) fn with_certificates(
@@ -111,7 +122,7 @@ pub(crate) fn with_certificates(
     let text = error.to_string();
     let reason = if is_tls(client) {
         // The details behind the colon may quote a line of the key.
-        reason(&text).split(':').next().unwrap_or_default()
+        fixed_part(&text).split(':').next().unwrap_or_default()
     } else {
         "certificates need TLS: write rediss instead of redis at the start"
     };
@@ -185,8 +196,9 @@ fn has_several_hosts(url: &str) -> bool {
         .is_some_and(|hosts| hosts.contains(','))
 }
 
-/// Returns the fixed first part of an error's text. The rest may quote the URL.
-fn reason(text: &str) -> &str {
+/// Returns the fixed first part of an error's text. The rest is its kind and details, which may
+/// quote the URL.
+pub(crate) fn fixed_part(text: &str) -> &str {
     text.split(" - ").next().unwrap_or_default()
 }
 
