@@ -135,7 +135,7 @@ impl Server {
         runtime: &impl Connect,
         attempt: &Attempt,
     ) -> Result<Option<Vec<SocketAddr>>, Cause> {
-        let path = attempt.begin(runtime, node_name(&self.client), is_tls(&self.client));
+        let path = attempt.begin(runtime.now(), &self.client);
         self.look_up(runtime, attempt, &path).await
     }
 
@@ -146,7 +146,7 @@ impl Server {
         attempt: &Attempt,
         purpose: Purpose<'_>,
     ) -> Result<R::Connection, Cause> {
-        let path = attempt.begin(runtime, node_name(&self.client), is_tls(&self.client));
+        let path = attempt.begin(runtime.now(), &self.client);
         let steps = self.run_steps(runtime, attempt, &path, purpose);
         let connection = without_panic(Box::pin(steps))
             .await

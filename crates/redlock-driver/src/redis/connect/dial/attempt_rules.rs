@@ -14,9 +14,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use redis::Client;
 use redlock_core::{Cause, ConnectStep, Instant, Problem};
 
 use super::{CONNECT_TIMEOUT, backoff};
+use crate::redis::connect::url::{is_tls, node_name};
 use crate::runtime::lock;
 
 /// What the attempts of one dial have reached. Clones share it.
@@ -26,9 +28,16 @@ pub(crate) struct Progress {
     is_urgent: bool,
 }
 
+/// The steps of one attempt towards one server.
+#[derive(Clone)]
+pub(in crate::redis) struct Path {
+    id: PathId,
+    progress: Progress,
+}
+
 /// Identifies a path within its dial.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct PathId {
+struct PathId {
     attempt: u32,
     number: usize,
 }
@@ -89,39 +98,52 @@ impl Progress {
 
         let mut steps = path.finished.clone();
         if let Some(step) = path.step {
-            steps.push(step, path.time_in_step(now));
+            steps.0.push((step, path.time_in_step(now)));
         }
         steps
     }
 
-    /// Adds a path of this attempt to a server.
-    pub(super) fn begin(
-        &self,
-        now: Instant,
-        attempt: u32,
-        server: Arc<str>,
-        is_tls: bool,
-    ) -> PathId {
+    /// Adds a path of this attempt to the server of `client`.
+    pub(super) fn begin(&self, now: Instant, attempt: u32, client: &Client) -> Path {
         let mut paths = lock(&self.paths);
         let number = paths.last().map_or(0, |path| path.id.number + 1);
         let id = PathId { attempt, number };
 
         paths.push(PathState {
             id,
-            server,
-            is_tls,
+            server: node_name(client),
+            is_tls: is_tls(client),
             addresses: None,
             step: None,
             step_began_at: now,
             finished: Steps::default(),
         });
-        id
+        let progress = self.clone();
+        Path { id, progress }
     }
 
-    /// Notes that a path begins this step, unless it is in that step already.
-    pub(super) fn reach(&self, id: PathId, now: Instant, step: Option<ConnectStep>) {
-        let mut paths = lock(&self.paths);
-        let Some(path) = paths.iter_mut().find(|path| path.id == id) else {
+    /// Returns whether a further attempt is to go on when the next one begins.
+    pub(super) fn is_worth_keeping(&self, attempt: u32, now: Instant) -> bool {
+        let paths = lock(&self.paths);
+        let mut of_attempt = paths.iter().filter(|path| path.id.attempt == attempt);
+        of_attempt.any(|path| path.is_costly() || path.is_making_progress(now))
+    }
+
+    /// Returns whether a server has accepted the connection of any attempt.
+    pub(super) fn has_connected(&self) -> bool {
+        lock(&self.paths).iter().any(PathState::is_connected)
+    }
+
+    pub(super) fn forget_attempt(&self, attempt: u32) {
+        lock(&self.paths).retain(|path| path.id.attempt != attempt);
+    }
+}
+
+impl Path {
+    /// Notes that the path begins this step, unless it is in that step already.
+    pub(in crate::redis) fn reach(&self, now: Instant, step: Option<ConnectStep>) {
+        let mut paths = lock(&self.progress.paths);
+        let Some(path) = paths.iter_mut().find(|path| path.id == self.id) else {
             return;
         };
         if path.step == step {
@@ -130,26 +152,21 @@ impl Progress {
 
         if let Some(finished) = path.step {
             let time = path.time_in_step(now);
-            path.finished.push(finished, time);
+            path.finished.0.push((finished, time));
         }
         path.step = step;
         path.step_began_at = now;
     }
 
-    /// Lets a path go on to these addresses and returns `None`, or returns until when it has to
+    /// Lets the path go on to these addresses and returns `None`, or returns until when it has to
     /// wait for other attempts to the same addresses.
-    pub(super) fn take_turn(
-        &self,
-        id: PathId,
-        now: Instant,
-        addresses: &[SocketAddr],
-    ) -> Option<Instant> {
-        let mut paths = lock(&self.paths);
-        let own = paths.iter().position(|path| path.id == id)?;
+    pub(super) fn take_turn(&self, now: Instant, addresses: &[SocketAddr]) -> Option<Instant> {
+        let mut paths = lock(&self.progress.paths);
+        let own = paths.iter().position(|path| path.id == self.id)?;
         let server = &paths[own].server;
         let others = paths
             .iter()
-            .filter(|other| other.id.attempt != id.attempt && other.leads_to(server, addresses));
+            .filter(|it| it.id.attempt != self.id.attempt && it.leads_to(server, addresses));
 
         // The pause doubles with each costly attempt that is still running.
         let pause = match others.clone().filter(|other| other.is_costly()).count() {
@@ -168,26 +185,10 @@ impl Progress {
         None
     }
 
-    /// Returns whether a further attempt is to go on when the next one begins.
-    pub(super) fn is_worth_keeping(&self, attempt: u32, now: Instant) -> bool {
-        let paths = lock(&self.paths);
-        let mut of_attempt = paths.iter().filter(|path| path.id.attempt == attempt);
-        of_attempt.any(|path| path.is_costly() || path.is_making_progress(now))
-    }
-
-    /// Returns whether a server has accepted the connection of any attempt.
-    pub(super) fn has_connected(&self) -> bool {
-        lock(&self.paths).iter().any(PathState::is_connected)
-    }
-
-    pub(super) fn forget_attempt(&self, attempt: u32) {
-        lock(&self.paths).retain(|path| path.id.attempt != attempt);
-    }
-
-    /// Removes a path, and returns the step that it has reached.
-    pub(super) fn forget_path(&self, id: PathId) -> Option<ConnectStep> {
-        let mut paths = lock(&self.paths);
-        let index = paths.iter().position(|path| path.id == id)?;
+    /// Ends the path, and returns the step that has failed.
+    pub(in crate::redis) fn fail(&self) -> Option<ConnectStep> {
+        let mut paths = lock(&self.progress.paths);
+        let index = paths.iter().position(|path| path.id == self.id)?;
         paths.remove(index).step
     }
 }
@@ -226,9 +227,6 @@ impl PathState {
 }
 
 impl Steps {
-    fn push(&mut self, step: ConnectStep, time: Duration) {
-        self.0.push((step, time));
-    }
     pub(crate) fn total(&self) -> Duration {
         self.0.iter().map(|(_, time)| *time).sum()
     }

@@ -23,9 +23,7 @@ pub(crate) fn after_silence(silent_connections: u32, random: u64) -> Duration {
 
 /// The longest pause after this many failures. It doubles with each failure.
 fn ceiling(failures: u32) -> Duration {
-    let doubled = 1_u32
-        .checked_shl(failures.saturating_sub(1))
-        .unwrap_or(u32::MAX);
+    let doubled = 2_u32.saturating_pow(failures.saturating_sub(1));
     FIRST_CEILING.saturating_mul(doubled)
 }
 

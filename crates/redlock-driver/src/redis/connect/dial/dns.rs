@@ -53,7 +53,7 @@ struct Host {
 
 #[derive(Clone)]
 struct RunningLookUp {
-    began_at: Instant,
+    late_at: Instant,
     answer: SharedLookUp,
 }
 
@@ -201,7 +201,7 @@ async fn ask(
         if may_fall_back && host.has_answer() {
             // If DNS was slow a moment ago, the caller falls back without waiting for it again.
             let is_slow = now < host.slow_until;
-            give_up_at = Some(if is_slow { now } else { running.late_at() });
+            give_up_at = Some(if is_slow { now } else { running.late_at });
         }
         running
     };
@@ -236,17 +236,11 @@ fn to_answer(result: io::Result<Vec<SocketAddr>>) -> DnsAnswer {
     Err(cause.with_step(Some(ConnectStep::LookUp)))
 }
 
-impl RunningLookUp {
-    const fn late_at(&self) -> Instant {
-        self.began_at.saturating_add(CONNECT_TIMEOUT)
-    }
-}
-
 impl Host {
     /// Returns the look-up that is running. If there is none, `look_up` becomes it.
     fn join_or_start(&mut self, now: Instant, look_up: LookUp) -> RunningLookUp {
         let start = || RunningLookUp {
-            began_at: now,
+            late_at: now.saturating_add(CONNECT_TIMEOUT),
             // A shared future that has panicked would panic for each later caller.
             answer: without_panic(look_up.map(to_answer)).boxed().shared(),
         };
@@ -261,7 +255,7 @@ impl Host {
         look_up: &RunningLookUp,
         answer: Option<DnsAnswer>,
     ) -> DnsAnswer {
-        if now >= look_up.late_at() {
+        if now >= look_up.late_at {
             self.slow_until = now.saturating_add(backoff::BACKGROUND);
         } else if answer.is_some() {
             self.slow_until = now;

@@ -20,9 +20,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use redlock_core::{Cause, ConnectStep, Instant, Problem};
+use redis::Client;
+use redlock_core::{Cause, Instant, Problem};
 
-use self::attempt_rules::PathId;
+pub(in crate::redis) use self::attempt_rules::Path;
 pub(crate) use self::attempt_rules::{Progress, Steps};
 pub use self::dns::{Resolved, Resolver};
 use crate::runtime::{Runtime, lock, random_seed, timeout};
@@ -116,35 +117,13 @@ impl Attempt {
         self.number == 0
     }
 
-    /// Notes that the attempt begins to connect to this server.
-    pub(in crate::redis) fn begin(
-        &self,
-        runtime: &impl Runtime,
-        server: Arc<str>,
-        is_tls: bool,
-    ) -> Path {
-        let id = self
-            .progress
-            .begin(runtime.now(), self.number, server, is_tls);
-        Path {
-            id,
-            progress: self.progress.clone(),
-        }
+    /// Notes that the attempt begins to connect to the server of `client`.
+    pub(super) fn begin(&self, now: Instant, client: &Client) -> Path {
+        self.progress.begin(now, self.number, client)
     }
-}
-
-/// The steps of one attempt towards one server.
-#[derive(Clone)]
-pub(in crate::redis) struct Path {
-    id: PathId,
-    progress: Progress,
 }
 
 impl Path {
-    pub(in crate::redis) fn reach(&self, now: Instant, step: Option<ConnectStep>) {
-        self.progress.reach(self.id, now, step);
-    }
-
     /// Waits while another attempt of the dial is connecting to the same addresses, and is not late
     /// yet.
     pub(in crate::redis) async fn wait_for_turn(
@@ -152,17 +131,12 @@ impl Path {
         runtime: &impl Runtime,
         addresses: &[SocketAddr],
     ) {
-        while let Some(turn) = self.progress.take_turn(self.id, runtime.now(), addresses) {
+        while let Some(turn) = self.take_turn(runtime.now(), addresses) {
             // The other attempt may end before `turn`, so this one checks again after each
             // `CONNECT_TIMEOUT`.
             let wake_at = runtime.now().saturating_add(CONNECT_TIMEOUT);
             timeout::sleep_until(runtime, turn.min(wake_at)).await;
         }
-    }
-
-    /// Ends the path, and returns the step that has failed.
-    pub(in crate::redis) fn fail(&self) -> Option<ConnectStep> {
-        self.progress.forget_path(self.id)
     }
 }
 
