@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use redis::Client;
 use redlock_core::{Cause, Party};
 
 use super::cluster::Members;
@@ -103,11 +102,5 @@ impl Endpoint {
 impl From<Server> for Endpoint {
     fn from(server: Server) -> Self {
         Self::Server(Arc::new(server))
-    }
-}
-
-impl From<Client> for Endpoint {
-    fn from(client: Client) -> Self {
-        Server::from(client).into()
     }
 }

@@ -14,6 +14,7 @@ use redlock_core::{
 
 use super::codec::PackedPipeline;
 use super::socket::{Connect, Connection, PushSender};
+use crate::redis::{Endpoint, Server};
 use crate::request::Request;
 use crate::runtime::{NotRunning, Runtime, lock};
 
@@ -179,6 +180,10 @@ impl FakeServer {
             epoch: tokio::time::Instant::now(),
             server: Arc::new(Mutex::new(server)),
         }
+    }
+
+    pub(crate) fn endpoint() -> Endpoint {
+        Server::from(Self::client()).into()
     }
 
     pub(crate) fn client() -> redis::Client {

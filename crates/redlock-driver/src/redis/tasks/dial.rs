@@ -11,8 +11,9 @@ use futures_util::future::join;
 use redis::{RedisError, Value, cmd};
 use redlock_core::{Cause, CauseKind, ErrorClass, Instant};
 
+use super::current_primary;
+use super::server_queries::query_opened;
 use super::shared::Shared;
-use super::{current_primary, server_queries};
 use crate::redis::codec::{self, Greeting};
 use crate::redis::connect::{
     Attempt, CONNECT_TIMEOUT, DIAL_TIMEOUT, Progress, Purpose, Resolved, backoff, no_connection,
@@ -70,14 +71,15 @@ pub(super) async fn dial<R: Connect>(
             }
         };
         let opened_at = runtime.now();
-        let (mut connection, mut greeting) = server_queries::open_and_query(shared, open).await?;
+        let opened = open().await?;
+        let (mut connection, mut greeting) = query_opened(shared, opened, open).await?;
 
         // After a failure of DNS, the connection is a fallback and grants nothing.
         if let Some(first) = &greeting
             && attempt.resolved().failure.is_none()
             && let Some(primary) = find_new_primary(shared, first, opened_at).await
         {
-            (connection, greeting) = server_queries::query_opened(shared, primary, open).await?;
+            (connection, greeting) = query_opened(shared, primary, open).await?;
         }
 
         if let Some(greeting) = &mut greeting {

@@ -29,18 +29,17 @@ impl<R: Connect> ManagedConnection<R> {
     /// Makes a node without I/O. `name` is for logs and must not have credentials.
     pub(crate) fn new(
         runtime: R,
-        endpoint: impl Into<Endpoint>,
+        endpoint: Endpoint,
         name: Arc<str>,
         options: ManagedOptions,
     ) -> Arc<Self> {
-        let endpoint = endpoint.into();
         let kind = match endpoint {
             Endpoint::Sentinel(_) => NodeKind::sentinel(),
             // The primaries of a cluster get their nodes from `for_shard`.
             Endpoint::Server(_) | Endpoint::Cluster(..) => NodeKind::Standalone,
         };
 
-        let shared = Shared::new(runtime, endpoint, name, options, kind);
+        let shared = Shared::new(runtime, endpoint, name, options, kind, None);
         Arc::new(Self(Arc::new(shared)))
     }
 
@@ -278,8 +277,9 @@ impl<R: Connect> ManagedConnection<R> {
             ..self.0.options.clone()
         };
         let kind = NodeKind::shard(last_id);
-        let shared = Shared::new(self.0.runtime.clone(), endpoint, name, options, kind);
-        Arc::new(Self(Arc::new(shared.with_router(router))))
+        let runtime = self.0.runtime.clone();
+        let shared = Shared::new(runtime, endpoint, name, options, kind, Some(router));
+        Arc::new(Self(Arc::new(shared)))
     }
 
     pub(crate) fn runtime(&self) -> &R {
@@ -313,10 +313,8 @@ impl<R: Connect> ManagedConnection<R> {
             state = node_task::start(&self.0, state);
             if state.task.is_none() {
                 drop(state);
-                if let Some(reply) = entry
-                    .end_try(Err(Fault::NotExecuted(no_runtime())))
-                    .finish()
-                {
+                let ended = entry.end_try(Err(Fault::NotExecuted(no_runtime())));
+                if let Some(reply) = ended.finish() {
                     deliver(now, reply);
                 }
                 return;

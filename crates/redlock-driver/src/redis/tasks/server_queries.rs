@@ -15,18 +15,8 @@ use crate::redis::rules::{DialQuery, GuardQuery, NextQuery, ReplicaCount};
 use crate::redis::socket::{Connect, Connection};
 use crate::runtime::timeout;
 
-/// Opens a connection with `open`, and makes the queries that the machine wants before its use.
-pub(super) async fn open_and_query<R: Connect, F>(
-    shared: &Shared<R>,
-    open: impl Fn() -> F,
-) -> Result<(R::Connection, Option<Greeting>), Cause>
-where
-    F: Future<Output = Result<R::Connection, Cause>>,
-{
-    query_opened(shared, open().await?, open).await
-}
-
-/// Does the same on a connection that is open already. `open` makes another if the peer closes it.
+/// Makes the queries that the machine wants before a connection is used. `open` makes another if
+/// the peer closes it.
 pub(super) async fn query_opened<R: Connect, F>(
     shared: &Shared<R>,
     mut connection: R::Connection,

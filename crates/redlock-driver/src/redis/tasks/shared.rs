@@ -65,6 +65,7 @@ impl<R: Connect> Shared<R> {
         name: Arc<str>,
         options: ManagedOptions,
         kind: NodeKind<Sink>,
+        router: Option<Weak<dyn Router>>,
     ) -> Self {
         let tracking = Arc::new(TrackingConnection::new(
             runtime.clone(),
@@ -87,16 +88,8 @@ impl<R: Connect> Shared<R> {
             name,
             options,
             tracking,
-            router: None,
+            router,
             state,
-        }
-    }
-
-    /// Sets the cluster that takes the requests for other primaries.
-    pub(super) fn with_router(self, router: Weak<dyn Router>) -> Self {
-        Self {
-            router: Some(router),
-            ..self
         }
     }
 

@@ -1,6 +1,7 @@
 //! What the callers of a node need of its task: its connections, its waker, and a place for the
 //! calls that they have written.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Waker;
 
@@ -13,7 +14,7 @@ use crate::redis::rules::pipeline::BatchId;
 /// The part of a node's task that is behind the mutex of its machine.
 pub(super) struct TaskState<C> {
     /// The open connections, by their generations.
-    connections: Vec<(u64, Arc<Open<C>>)>,
+    connections: BTreeMap<u64, Arc<Open<C>>>,
     /// Calls that the task does not poll yet.
     new_calls: Vec<(BatchId, BatchCall)>,
     /// How often the task has been polled.
@@ -37,7 +38,7 @@ pub(super) struct Open<C> {
 impl<C> TaskState<C> {
     pub(super) fn new() -> Self {
         Self {
-            connections: Vec::new(),
+            connections: BTreeMap::new(),
             new_calls: Vec::new(),
             polls: 0,
             has_missed_call: false,
@@ -48,22 +49,16 @@ impl<C> TaskState<C> {
     }
 
     pub(super) fn add_connection(&mut self, generation: u64, open: Arc<Open<C>>) {
-        self.connections.push((generation, open));
+        self.connections.insert(generation, open);
     }
 
     #[inline]
     pub(super) fn connection(&self, generation: u64) -> Option<Arc<Open<C>>> {
-        let (_, open) = self.connections.iter().find(|(it, _)| *it == generation)?;
-        Some(Arc::clone(open))
+        self.connections.get(&generation).cloned()
     }
 
     pub(super) fn remove_connection(&mut self, generation: u64) -> Option<Arc<Open<C>>> {
-        let index = self
-            .connections
-            .iter()
-            .position(|(it, _)| *it == generation)?;
-        let (_, open) = self.connections.remove(index);
-        Some(open)
+        self.connections.remove(&generation)
     }
 
     pub(super) const fn polls(&self) -> u64 {

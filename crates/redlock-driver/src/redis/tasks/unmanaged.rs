@@ -95,20 +95,16 @@ impl<C: Connection> UnmanagedConnection<C> {
 
             // A connection that fails at the first poll has not taken the commands.
             let mut call = pin!(self.connection.call_all(commands));
-            let result = match poll!(call.as_mut()) {
-                Poll::Ready(values) => CallResult {
-                    values,
-                    at_once: true,
-                },
-                Poll::Pending => CallResult {
-                    values: call.await,
-                    at_once: false,
-                },
+            let first_poll = poll!(call.as_mut());
+            let at_once = first_poll.is_ready();
+            let values = match first_poll {
+                Poll::Ready(values) => values,
+                Poll::Pending => call.await,
             };
             DropGuard::dismiss(abort);
 
             batch = self.input(|machine, now| {
-                machine.on_replies(now, id, result);
+                machine.on_replies(now, id, CallResult { values, at_once });
                 machine.poll_write(now)
             });
         }

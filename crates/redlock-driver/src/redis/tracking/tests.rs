@@ -17,7 +17,7 @@ use crate::request::{KeyState, KeyWatch, ValueDigest};
 fn tracking(server: &FakeServer) -> Arc<TrackingConnection<FakeServer>> {
     Arc::new(TrackingConnection::new(
         server.clone(),
-        FakeServer::client().into(),
+        FakeServer::endpoint(),
         "node".into(),
     ))
 }

@@ -22,7 +22,7 @@ fn rig_with(
     let address = Server::with_provider(FakeServer::client(), Arc::new(provider));
     let node = ManagedConnection::new(
         server.clone(),
-        address,
+        address.into(),
         Arc::from("node"),
         ManagedOptions::default(),
     );
@@ -104,7 +104,7 @@ async fn slow_provider_is_named_and_may_finish() {
     let address = Server::with_provider(FakeServer::client(), Arc::new(provider));
     let node = ManagedConnection::new(
         server.clone(),
-        address,
+        address.into(),
         Arc::from("node"),
         ManagedOptions::default(),
     );

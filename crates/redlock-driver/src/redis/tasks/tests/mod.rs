@@ -51,7 +51,7 @@ fn rig_with(
     let server = FakeServer::new(dials);
     let node = ManagedConnection::new(
         server.clone(),
-        FakeServer::client(),
+        FakeServer::endpoint(),
         Arc::from("node"),
         options,
     );
