@@ -15,8 +15,8 @@ mod tracked_key;
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
 use std::sync::{Arc, Mutex};
+use std::task::Poll;
 use std::time::Duration;
 
 use redis::{PushInfo, PushKind, Value};
@@ -48,18 +48,6 @@ pub(crate) struct TrackingConnection<R: Connect> {
     /// How long watches wait for a connection.
     timeout: Mutex<Duration>,
     state: Mutex<TrackingState<R::Connection>>,
-}
-
-/// A connection to read a key with, if there is one.
-enum Lookup<C> {
-    Found {
-        connection: C,
-        generation: u64,
-    },
-    /// It is being opened. The subscriber is woken.
-    Pending,
-    /// There will be none soon.
-    Unavailable,
 }
 
 impl<R: Connect> TrackingConnection<R> {
@@ -110,27 +98,27 @@ impl<R: Connect> TrackingConnection<R> {
         self.change(|_| Some(TrackingPhase::Closed));
     }
 
-    /// Finds the connection. Starts to open one if there is none.
-    fn get_or_connect(self: &Arc<Self>) -> Lookup<R::Connection> {
+    /// Returns the connection with its generation, or `None` if there will be none soon. Starts to
+    /// open one if there is none. All subscribers are woken when that has ended.
+    fn get_or_connect(self: &Arc<Self>) -> Poll<Option<(R::Connection, u64)>> {
         let now = self.runtime.now();
         let mut state = lock(&self.state);
         if state.is_unavailable(now) {
-            return Lookup::Unavailable;
+            return Poll::Ready(None);
         }
 
         match state.phase() {
-            TrackingPhase::Up { connection, .. } => Lookup::Found {
-                connection: connection.clone(),
-                generation: state.generation(),
-            },
-            TrackingPhase::Connecting { .. } => Lookup::Pending,
-            TrackingPhase::Closed => Lookup::Unavailable,
+            TrackingPhase::Up { connection, .. } => {
+                Poll::Ready(Some((connection.clone(), state.generation())))
+            }
+            TrackingPhase::Connecting { .. } => Poll::Pending,
+            TrackingPhase::Closed => Poll::Ready(None),
             TrackingPhase::Idle | TrackingPhase::BackingOff(_) => {
                 let generation = state.connect();
                 drop(state);
 
                 self.start_task(generation);
-                Lookup::Pending
+                Poll::Pending
             }
         }
     }
@@ -216,13 +204,5 @@ impl<R: Connect> TrackingConnection<R> {
             subscriber.wake();
         }
         Some(after)
-    }
-}
-
-impl<R: Connect> fmt::Debug for TrackingConnection<R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TrackingConnection")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
     }
 }

@@ -3,6 +3,7 @@
 //! A *generation* numbers an attempt to connect and its connection. `change` runs a closure under
 //! the lock, and enters the phase that it returns. With `None`, the phase stays.
 
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -24,11 +25,14 @@ use crate::runtime::{fork, lock, timeout};
 impl<R: Connect> TrackingConnection<R> {
     /// Starts the task, for a phase of [`TrackingPhase::Connecting`].
     pub(super) fn start_task(self: &Arc<Self>, generation: u64) {
-        // Made before the task runs: a runtime that stops may drop it unpolled.
-        let guard = TaskGuard {
-            tracking: Arc::downgrade(self),
-            generation,
-        };
+        // If the runtime stops or the connecting code panics, the end of the task counts as a
+        // failure. The guard is made before the task runs, because that may be dropped unpolled.
+        let guard = DropGuard::new(Arc::downgrade(self), move |tracking| {
+            if let Some(tracking) = tracking.upgrade() {
+                let cause = Cause::described(CauseKind::Unreachable, "the task has ended");
+                tracking.on_disconnect(generation, &cause);
+            }
+        });
         let replaced = match lock(&self.state).phase() {
             TrackingPhase::Connecting { replaced, .. } => replaced.cancelled(),
             // The tracking connection was closed after the caller had decided to dial.
@@ -40,8 +44,8 @@ impl<R: Connect> TrackingConnection<R> {
         let runtime = self.runtime.clone();
         let endpoint = self.endpoint.clone();
         let task = async move {
-            // This moves the whole guard into the task, because its type implements `Drop`.
-            let run = run(&guard.tracking, runtime, endpoint, generation);
+            // This moves the guard into the task.
+            let run = run(&guard, runtime, endpoint, generation);
             let _ = select(pin!(run), pin!(replaced)).await;
         };
 
@@ -164,21 +168,6 @@ async fn connect<R: Connect>(
         Ok(Value::Okay) => Ok(connection),
         Ok(_) => Err(Cause::new(CauseKind::UnexpectedReply)),
         Err(error) => Err(codec::connect_cause(&error, None)),
-    }
-}
-
-/// Counts the end of the task as a failure: the runtime stopped, or the connecting code panicked.
-struct TaskGuard<R: Connect> {
-    tracking: Weak<TrackingConnection<R>>,
-    generation: u64,
-}
-
-impl<R: Connect> Drop for TaskGuard<R> {
-    fn drop(&mut self) {
-        if let Some(tracking) = self.tracking.upgrade() {
-            let cause = Cause::described(CauseKind::Unreachable, "the task has ended");
-            tracking.on_disconnect(self.generation, &cause);
-        }
     }
 }
 
