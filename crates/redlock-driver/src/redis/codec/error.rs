@@ -192,18 +192,15 @@ fn reply_code(error: &RedisError) -> Option<&str> {
 
 /// The cause for a command that was in flight when its connection broke.
 fn disconnected(error: &RedisError) -> Cause {
-    match io_error(error) {
+    let detail = match io_error(error) {
         // The server's error before it closed the connection: see `unexpected_message`.
-        Some(io) if io.kind() == io::ErrorKind::ConnectionAborted => {
-            Cause::with_detail(CauseKind::Disconnected, io.to_string())
-        }
+        Some(io) if io.kind() == io::ErrorKind::ConnectionAborted => io.to_string(),
         // rustls reports an alert of the server like this.
-        Some(io) if io.kind() == io::ErrorKind::InvalidData => {
-            Cause::with_detail(CauseKind::Disconnected, io.to_string())
-        }
-        Some(io) => Cause::with_detail(CauseKind::Disconnected, io.kind().to_string()),
-        None => Cause::with_detail(CauseKind::Disconnected, library_text(error)),
-    }
+        Some(io) if io.kind() == io::ErrorKind::InvalidData => io.to_string(),
+        Some(io) => io.kind().to_string(),
+        None => library_text(error),
+    };
+    Cause::with_detail(CauseKind::Disconnected, detail)
 }
 
 /// The error of a connection on which the server has sent a message without a request. If that

@@ -204,17 +204,11 @@ impl SyntaxNegotiation {
         capabilities.learn(request.description, syntax, &reply, rejection);
         hide_token(&mut reply, request);
 
-        let Some(rejection) = rejection else {
-            return Next::Done(reply);
-        };
-        if !may_resend() {
-            return Next::Done(reply);
-        }
-        match reply {
-            Ok(reply) => {
+        match (rejection, reply) {
+            (Some(rejection), Ok(reply)) if may_resend() => {
                 self.on_rejected(capabilities, request, syntax, Rejected { rejection, reply })
             }
-            Err(fault) => Next::Done(Err(fault)),
+            (_, reply) => Next::Done(reply),
         }
     }
 

@@ -94,16 +94,10 @@ impl Capabilities {
     /// Does the same for the replacement of a connection that has not broken. Its server probably
     /// still has the scripts of a queue, whose texts would take a whole timeout on a narrow link.
     pub(crate) fn for_replacement(&self) -> Self {
-        let scripts = self
-            .scripts
-            .iter()
-            .copied()
-            .filter(|script| script.is_of_queue())
-            .collect();
-        Self {
-            scripts,
-            ..self.for_next_connection()
-        }
+        let mut next = self.for_next_connection();
+        let of_queues = self.scripts.iter().filter(|script| script.is_of_queue());
+        next.scripts.extend(of_queues);
+        next
     }
 
     /// Notes that the text of a script is written, so that the commands behind it can use its
