@@ -3,7 +3,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use super::multiplexed::{dial_settings, without_names};
 use super::pushes::PushSender;
 use super::stream::StreamConnection;
 use crate::redis::codec::MAX_CLIENTS;
-use crate::runtime::{Runtime, fork, timeout};
+use crate::runtime::{Runtime, fork, lock, timeout};
 
 /// Does the handshake for `client` on `stream`, and returns the connection.
 ///
@@ -161,8 +161,7 @@ impl<S> Clone for Lent<S> {
 
 impl<S: Unpin> Lent<S> {
     fn take_back(&self) -> io::Result<S> {
-        let mut stream = self.stream.lock().unwrap_or_else(PoisonError::into_inner);
-        stream.take().ok_or_else(not_connected)
+        lock(&self.stream).take().ok_or_else(not_connected)
     }
 
     /// The `redis` crate reports each error that follows `AUTH` as a wrong password.
@@ -175,7 +174,7 @@ impl<S: Unpin> Lent<S> {
         &self,
         poll: impl FnOnce(Pin<&mut S>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
-        match &mut *self.stream.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *lock(&self.stream) {
             Some(stream) => poll(Pin::new(stream)),
             None => Poll::Ready(Err(not_connected())),
         }

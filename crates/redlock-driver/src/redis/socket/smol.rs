@@ -4,8 +4,6 @@
 //! These runtimes differ only in how they spawn a task. The reactor (`async-io`) has its own
 //! thread, so the futures work on any executor.
 
-use std::future::Future;
-
 use async_net::TcpStream;
 #[cfg(unix)]
 use async_net::unix::UnixStream;

@@ -1,7 +1,6 @@
 //! The traits that an adapter implements: how to connect, and how to send commands on a connection.
 
 use std::fmt;
-use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 

@@ -11,7 +11,6 @@ mod requests;
 #[cfg(test)]
 mod tests;
 
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
