@@ -27,13 +27,12 @@ impl Baseline {
         key: &str,
         ttl: Duration,
     ) -> Result<Self, Failure> {
-        let limit = store.timeout;
         let required = store.majority();
 
         let mut load = redis::cmd("SCRIPT");
         load.arg("LOAD").arg(COMPARE_AND_DELETE);
         let replies = store
-            .each(async |node| node.redis()?.call::<()>(key, &load, limit).await)
+            .each(async |node| node.redis()?.call::<()>(key, &load).await)
             .await;
 
         let nodes: Vec<_> = replies

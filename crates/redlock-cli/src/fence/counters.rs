@@ -11,15 +11,11 @@ pub(super) type NodeCounter = NodeReply<Option<u64>>;
 
 /// Reads all counters.
 pub(super) async fn read(store: &mut Store, key: &str) -> Vec<NodeCounter> {
-    let limit = store.timeout;
     let mut get = cmd("GET");
     get.arg(key);
 
     let counters = store.each(async |node| {
-        let (value, _) = node
-            .redis()?
-            .call::<Option<Vec<u8>>>(key, &get, limit)
-            .await?;
+        let (value, _) = node.redis()?.call::<Option<Vec<u8>>>(key, &get).await?;
         value.as_deref().map(number).transpose()
     });
     counters.await
@@ -42,10 +38,8 @@ pub(super) async fn is_queue(store: &mut Store, name: &str) -> bool {
 
 /// Raises all counters that are smaller than `least` or missing, and returns what they are then.
 pub(super) async fn raise_to(store: &mut Store, key: &str, least: u64) -> Vec<NodeCounter> {
-    let limit = store.timeout;
-
     let counters = store.each(async |node| {
-        let value = node.redis()?.raise_counter(key, least, limit).await?;
+        let value = node.redis()?.raise_counter(key, least).await?;
         number(&value).map(Some)
     });
     counters.await

@@ -117,11 +117,7 @@ async fn find_names(any: &Queue<'_>) -> Scan {
             Ok(wants_more)
         };
         let reply = match node.redis() {
-            Ok(redis) => {
-                redis
-                    .scan_names(no_prefix, PATTERN, any.store.timeout, found)
-                    .await
-            }
+            Ok(redis) => redis.scan_names(no_prefix, PATTERN, found).await,
             Err(cause) => Err(cause),
         };
         replies.push(NodeReply {

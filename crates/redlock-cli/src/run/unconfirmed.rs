@@ -63,8 +63,9 @@ impl UnconfirmedRelease {
             return;
         };
         let config = manager.config();
-        if self.expects_late_replies.get() {
-            store.timeout = SLOW_READ;
+        let is_slow = self.expects_late_replies.get();
+        if is_slow {
+            store.set_timeout(SLOW_READ);
         }
 
         // No key needs to be kept once `--at-least` is over, or can be once it has expired.
@@ -72,7 +73,7 @@ impl UnconfirmedRelease {
         let end = at_least.min(release.valid_for);
         let limit = end.saturating_sub(release.started.elapsed());
         if limit.is_zero() {
-            if self.expects_late_replies.get() {
+            if is_slow {
                 let _ = timeout(SLOW_READ, self.wait_for_success(&mut store, config)).await;
             }
             return;
@@ -82,7 +83,7 @@ impl UnconfirmedRelease {
             "{}: --at-least is not confirmed yet; retrying for up to {limit:.1?}",
             names::join(&release.resources)
         ));
-        let result = timeout(limit, release.wait_until_kept(&mut store, manager)).await;
+        let result = timeout(limit, release.wait_until_kept(&mut store, manager, is_slow)).await;
 
         // `Ok(true)` means that a majority keeps the keys. With `--replicas` that is no success
         // yet: the key at the primary does not show that the replicas have it.
@@ -150,14 +151,14 @@ impl UnconfirmedRelease {
 
 impl Release {
     /// Waits until a majority keeps each resource locked. Returns false if too few nodes still can.
-    async fn wait_until_kept(&self, store: &mut Store, manager: &Manager) -> bool {
+    async fn wait_until_kept(&self, store: &mut Store, manager: &Manager, is_slow: bool) -> bool {
         for resource in &self.resources {
             loop {
                 // A read through the manager also makes it connect again soon.
                 let mut status = store.status_through(manager, resource).await;
 
                 // The timeout of that read is too short for a slow server.
-                if store.timeout > manager.config().operation_timeout() {
+                if is_slow {
                     status = store.status(resource).await;
                 }
 

@@ -13,28 +13,27 @@ use crate::exit::Failure;
 #[derive(Clone)]
 pub(crate) struct EtcdStore {
     pub(super) name: Arc<str>,
+    /// How long to wait for each reply.
+    pub(super) timeout: Duration,
     reader: Arc<KeyReader>,
 }
 
 impl EtcdStore {
-    pub(super) fn new(node: &EtcdNode) -> Result<Self, Failure> {
+    pub(super) fn new(node: &EtcdNode, timeout: Duration) -> Result<Self, Failure> {
         let runtime = Tokio::default();
         let name = Arc::clone(node.clone().into_node(&runtime)?.name());
         Ok(Self {
             name,
+            timeout,
             reader: Arc::new(node.clone().reader(&runtime)?),
         })
     }
 
     /// Reads the key of each resource, all at the same time.
-    pub(super) async fn read(
-        &self,
-        resources: &[&str],
-        limit: Duration,
-    ) -> Result<Vec<Option<Key>>, Cause> {
+    pub(super) async fn read(&self, resources: &[&str]) -> Result<Vec<Option<Key>>, Cause> {
         let reads = resources
             .iter()
-            .map(|resource| self.reader.read(resource, limit));
+            .map(|resource| self.reader.read(resource, self.timeout));
         let keys = try_join_all(reads).await?;
 
         let convert = |key: HeldKey| Key {
@@ -44,14 +43,9 @@ impl EtcdStore {
         Ok(keys.into_iter().map(|key| key.map(convert)).collect())
     }
 
-    pub(super) async fn delete(
-        &self,
-        resource: &str,
-        value: &[u8],
-        limit: Duration,
-    ) -> Result<bool, Cause> {
+    pub(super) async fn delete(&self, resource: &str, value: &[u8]) -> Result<bool, Cause> {
         self.reader
-            .delete(resource, value, limit)
+            .delete(resource, value, self.timeout)
             .await
             .map_err(|fault| fault.cause().clone())
     }
@@ -61,9 +55,9 @@ impl EtcdStore {
     pub(super) async fn scan(
         &self,
         prefix: &str,
-        limit: Duration,
         mut found: impl AsyncFnMut(Vec<(String, Key)>) -> bool,
     ) -> Result<(), Cause> {
+        let limit = self.timeout;
         let mut from = None;
         loop {
             let page = self.reader.list(prefix, from.as_deref(), limit).await?;
@@ -74,7 +68,7 @@ impl EtcdStore {
                 .collect();
 
             for names in names.chunks(READS_AT_ONCE) {
-                let keys = self.read(names, limit).await?;
+                let keys = self.read(names).await?;
                 let mut leases = Vec::new();
                 for (&name, key) in names.iter().zip(keys) {
                     if let Some(key) = key.filter(Key::is_lease) {

@@ -25,8 +25,6 @@ use crate::nodes::{Advice, Target};
 #[derive(Clone)]
 pub(crate) struct Store {
     pub(crate) nodes: Vec<NodeStore>,
-    /// How long to wait for each reply.
-    pub(crate) timeout: Duration,
     pub(crate) advice: Advice,
 }
 
@@ -38,19 +36,24 @@ pub(crate) struct NodeReply<T> {
 }
 
 impl Store {
+    /// Creates a store that waits up to `timeout` for each reply.
     pub(crate) fn new(target: &Target, timeout: Duration) -> Result<Self, Failure> {
         Ok(Self {
-            nodes: NodeStore::all(&target.servers)?,
-            timeout,
+            nodes: NodeStore::all(&target.servers, timeout)?,
             advice: target.advice.clone(),
         })
     }
 
+    pub(crate) fn set_timeout(&mut self, timeout: Duration) {
+        for node in &mut self.nodes {
+            node.set_timeout(timeout);
+        }
+    }
+
     /// Reads the key of a resource at all nodes.
     pub(crate) async fn status(&mut self, resource: &str) -> Status {
-        let limit = self.timeout;
         let nodes = self
-            .each(async |node| Ok(node.read(&[resource], limit).await?.pop().flatten()))
+            .each(async |node| Ok(node.read(&[resource]).await?.pop().flatten()))
             .await;
         Status {
             resource: resource.to_owned(),
@@ -67,10 +70,9 @@ impl Store {
             return status;
         }
 
-        let limit = self.timeout;
         let ask = async |(node, read): (&mut NodeStore, &NodeReply<_>)| {
             // A node without a reply would only delay the result again.
-            let is_evicting = read.reply.is_ok() && node.is_evicting(resource, limit).await;
+            let is_evicting = read.reply.is_ok() && node.is_evicting(resource).await;
             is_evicting.then(|| read.node.clone())
         };
         let names = join_all(self.nodes.iter_mut().zip(&status.nodes).map(ask)).await;
@@ -102,8 +104,7 @@ impl Store {
 
     /// Deletes the key of a resource where it has this value. Each reply says whether it had.
     pub(crate) async fn delete(&mut self, resource: &str, value: &[u8]) -> Vec<NodeReply<bool>> {
-        let limit = self.timeout;
-        self.each(async |node| node.delete(resource, value, limit).await)
+        self.each(async |node| node.delete(resource, value).await)
             .await
     }
 

@@ -11,7 +11,7 @@ use super::redis::RedisStore;
 use crate::exit::Failure;
 use crate::nodes::Servers;
 
-/// The keys at one node. Each method waits for a reply for at most its `limit`.
+/// The keys at one node. Each method waits for a reply for at most the timeout of the node.
 #[derive(Clone)]
 pub(crate) enum NodeStore {
     Redis(RedisStore),
@@ -20,14 +20,14 @@ pub(crate) enum NodeStore {
 }
 
 impl NodeStore {
-    pub(super) fn all(servers: &Servers) -> Result<Vec<Self>, Failure> {
+    pub(super) fn all(servers: &Servers, timeout: Duration) -> Result<Vec<Self>, Failure> {
         match servers {
             Servers::Redis(nodes) => nodes
                 .iter()
-                .map(|node| RedisStore::new(node).map(Self::Redis))
+                .map(|node| RedisStore::new(node, timeout).map(Self::Redis))
                 .collect(),
             #[cfg(feature = "etcd")]
-            Servers::Etcd(node) => Ok(vec![Self::Etcd(EtcdStore::new(node)?)]),
+            Servers::Etcd(node) => Ok(vec![Self::Etcd(EtcdStore::new(node, timeout)?)]),
         }
     }
 
@@ -36,6 +36,14 @@ impl NodeStore {
             Self::Redis(redis) => redis.name(),
             #[cfg(feature = "etcd")]
             Self::Etcd(etcd) => &etcd.name,
+        }
+    }
+
+    pub(super) const fn set_timeout(&mut self, timeout: Duration) {
+        match self {
+            Self::Redis(redis) => redis.timeout = timeout,
+            #[cfg(feature = "etcd")]
+            Self::Etcd(etcd) => etcd.timeout = timeout,
         }
     }
 
@@ -52,37 +60,28 @@ impl NodeStore {
     }
 
     /// Reads the key of each resource.
-    pub(crate) async fn read(
-        &mut self,
-        resources: &[&str],
-        limit: Duration,
-    ) -> Result<Vec<Option<Key>>, Cause> {
+    pub(crate) async fn read(&mut self, resources: &[&str]) -> Result<Vec<Option<Key>>, Cause> {
         match self {
-            Self::Redis(redis) => redis.read(resources, limit).await,
+            Self::Redis(redis) => redis.read(resources).await,
             #[cfg(feature = "etcd")]
-            Self::Etcd(etcd) => etcd.read(resources, limit).await,
+            Self::Etcd(etcd) => etcd.read(resources).await,
         }
     }
 
     /// Returns whether the server that has this resource says that it is evicting keys.
-    pub(super) async fn is_evicting(&mut self, resource: &str, limit: Duration) -> bool {
+    pub(super) async fn is_evicting(&mut self, resource: &str) -> bool {
         match self {
-            Self::Redis(redis) => redis.is_evicting(resource, limit).await,
+            Self::Redis(redis) => redis.is_evicting(resource).await,
             #[cfg(feature = "etcd")]
             Self::Etcd(_) => false,
         }
     }
 
-    pub(super) async fn delete(
-        &self,
-        resource: &str,
-        value: &[u8],
-        limit: Duration,
-    ) -> Result<bool, Cause> {
+    pub(super) async fn delete(&self, resource: &str, value: &[u8]) -> Result<bool, Cause> {
         match self {
-            Self::Redis(redis) => redis.delete(resource, value, limit).await,
+            Self::Redis(redis) => redis.delete(resource, value).await,
             #[cfg(feature = "etcd")]
-            Self::Etcd(etcd) => etcd.delete(resource, value, limit).await,
+            Self::Etcd(etcd) => etcd.delete(resource, value).await,
         }
     }
 
@@ -91,13 +90,12 @@ impl NodeStore {
     pub(crate) async fn scan(
         &self,
         prefix: &str,
-        limit: Duration,
         found: impl AsyncFnMut(Vec<(String, Key)>) -> bool,
     ) -> Result<(), Cause> {
         match self {
-            Self::Redis(redis) => redis.scan(prefix, limit, found).await,
+            Self::Redis(redis) => redis.scan(prefix, found).await,
             #[cfg(feature = "etcd")]
-            Self::Etcd(etcd) => etcd.scan(prefix, limit, found).await,
+            Self::Etcd(etcd) => etcd.scan(prefix, found).await,
         }
     }
 }

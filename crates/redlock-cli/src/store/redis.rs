@@ -17,6 +17,8 @@ use crate::exit::Failure;
 #[derive(Clone)]
 pub(crate) struct RedisStore {
     node: Node,
+    /// How long to wait for each reply.
+    pub(super) timeout: Duration,
     /// The connection of the last read, if that succeeded.
     connection: Option<AnyConnection>,
     /// Whether `INFO` has failed. It is not sent again, because a proxy may close the connection at
@@ -25,9 +27,10 @@ pub(crate) struct RedisStore {
 }
 
 impl RedisStore {
-    pub(super) fn new(address: &Address) -> Result<Self, Failure> {
+    pub(super) fn new(address: &Address, timeout: Duration) -> Result<Self, Failure> {
         Ok(Self {
             node: address.clone().into_node(&Tokio::default())?,
+            timeout,
             connection: None,
             has_failed_info: false,
         })
@@ -43,32 +46,29 @@ impl RedisStore {
         &self,
         key: &str,
         command: &Cmd,
-        limit: Duration,
     ) -> Result<(T, AnyConnection), Cause> {
         let call = async |connection: AnyConnection| {
             Ok((connection.query(command).await.map_err(cause)?, connection))
         };
         let no_kept_connection = None;
-        self.on_connection(key, limit, no_kept_connection, call)
-            .await
+        self.on_connection(key, no_kept_connection, call).await
     }
 
     /// Does something on `kept`, or if that fails, on a new connection to the server that has
     /// `key`.
     ///
-    /// Gives each attempt `limit`, and makes further ones for five seconds while sentinels replace
-    /// the primary. The node opens no connection meanwhile, because a delete at the old primary
-    /// would be lost.
+    /// Gives each attempt the timeout, and makes further ones for five seconds while sentinels
+    /// replace the primary. The node opens no connection meanwhile, because a delete at the old
+    /// primary would be lost.
     async fn on_connection<T>(
         &self,
         key: &str,
-        limit: Duration,
         mut kept: Option<AnyConnection>,
         action: impl AsyncFn(AnyConnection) -> Result<T, Cause>,
     ) -> Result<T, Cause> {
         let mut retries = 0;
         loop {
-            let result = self.attempt(key, limit, kept.take(), &action).await;
+            let result = self.attempt(key, kept.take(), &action).await;
 
             let is_failover = matches!(&result, Err(cause) if cause.problem() == Problem::Failover);
             if !is_failover || retries == MAX_FAILOVER_RETRIES {
@@ -80,11 +80,10 @@ impl RedisStore {
         }
     }
 
-    /// Makes one attempt for [`on_connection`](Self::on_connection), which ends within `limit`.
+    /// Makes one attempt for [`on_connection`](Self::on_connection), which ends within the timeout.
     async fn attempt<T>(
         &self,
         key: &str,
-        limit: Duration,
         kept: Option<AnyConnection>,
         action: &impl AsyncFn(AnyConnection) -> Result<T, Cause>,
     ) -> Result<T, Cause> {
@@ -104,19 +103,15 @@ impl RedisStore {
             action(connection).await
         };
 
-        let result = timeout(limit, attempt).await;
+        let result = timeout(self.timeout, attempt).await;
         result.unwrap_or_else(|_| {
-            let cause = late(missing, limit);
+            let cause = late(missing, self.timeout);
             Err(self.node.explain_query_timeout(Some(key), cause))
         })
     }
 
     /// Reads the key of each resource, in batches.
-    pub(super) async fn read(
-        &mut self,
-        resources: &[&str],
-        limit: Duration,
-    ) -> Result<Vec<Option<Key>>, Cause> {
+    pub(super) async fn read(&mut self, resources: &[&str]) -> Result<Vec<Option<Key>>, Cause> {
         // On a cluster, each command for another shard opens a connection, so batches are small.
         let at_once = if self.node.is_cluster() {
             8
@@ -126,17 +121,13 @@ impl RedisStore {
 
         let mut keys = Vec::new();
         for resources in resources.chunks(at_once) {
-            keys.extend(self.read_at_once(resources, limit).await?);
+            keys.extend(self.read_at_once(resources).await?);
         }
         Ok(keys)
     }
 
     /// Reads one batch of keys, and keeps the connection for the next one.
-    async fn read_at_once(
-        &mut self,
-        resources: &[&str],
-        limit: Duration,
-    ) -> Result<Vec<Option<Key>>, Cause> {
+    async fn read_at_once(&mut self, resources: &[&str]) -> Result<Vec<Option<Key>>, Cause> {
         let Some(first) = resources.first() else {
             return Ok(Vec::new());
         };
@@ -149,13 +140,13 @@ impl RedisStore {
         // On a cluster, a new connection goes to the shard of the first key. Commands for other
         // shards are redirected.
         let kept = self.connection.take();
-        let (keys, connection) = self.on_connection(first, limit, kept, read_all).await?;
+        let (keys, connection) = self.on_connection(first, kept, read_all).await?;
         self.connection = Some(connection);
         Ok(keys)
     }
 
     /// Returns whether the server that has `key` says that it is evicting keys.
-    pub(super) async fn is_evicting(&mut self, key: &str, limit: Duration) -> bool {
+    pub(super) async fn is_evicting(&mut self, key: &str) -> bool {
         if self.has_failed_info {
             return false;
         }
@@ -168,10 +159,7 @@ impl RedisStore {
         };
         let ask = async |connection: AnyConnection| Ok(connection.query(&cmd("INFO")).await);
 
-        match self
-            .attempt::<RedisResult<String>>(key, limit, kept, &ask)
-            .await
-        {
+        match self.attempt::<RedisResult<String>>(key, kept, &ask).await {
             Ok(Ok(info)) => Node::shows_eviction(&info),
             Ok(Err(_)) => {
                 self.has_failed_info = true;
@@ -182,26 +170,16 @@ impl RedisStore {
     }
 
     /// Raises a fencing counter that is smaller than `number` or missing, and returns its value.
-    pub(crate) async fn raise_counter(
-        &self,
-        key: &str,
-        number: u64,
-        limit: Duration,
-    ) -> Result<Vec<u8>, Cause> {
-        writes::raise_counter(&self.node, key, number, limit).await
+    pub(crate) async fn raise_counter(&self, key: &str, number: u64) -> Result<Vec<u8>, Cause> {
+        writes::raise_counter(&self.node, key, number, self.timeout).await
     }
 
     /// Deletes the key if it has this value, and returns whether it had.
-    pub(super) async fn delete(
-        &self,
-        resource: &str,
-        value: &[u8],
-        limit: Duration,
-    ) -> Result<bool, Cause> {
+    pub(super) async fn delete(&self, resource: &str, value: &[u8]) -> Result<bool, Cause> {
         // In a planned failover, the old primary accepts a plain delete that the new one never
         // gets. `writes::delete` succeeds only if the delete is not lost in that way.
         if self.node.has_sentinels() {
-            match writes::delete(&self.node, resource, value, limit).await {
+            match writes::delete(&self.node, resource, value, self.timeout).await {
                 // The server refuses scripts. The plain delete below also tries other commands.
                 Err(cause) if is_not_executed(&cause) => {}
                 result => return result,
@@ -210,20 +188,19 @@ impl RedisStore {
 
         let delete = async |connection| compare_and_delete(&connection, resource, value).await;
         let no_kept_connection = None;
-        self.on_connection(resource, limit, no_kept_connection, delete)
+        self.on_connection(resource, no_kept_connection, delete)
             .await
     }
 
     pub(super) async fn scan(
         &self,
         prefix: &str,
-        limit: Duration,
         mut found: impl AsyncFnMut(Vec<(String, Key)>) -> bool,
     ) -> Result<(), Cause> {
         let read = async |connection: &AnyConnection, names: &[&str]| {
-            Ok(found(read_leases(connection, names, limit).await?).await)
+            Ok(found(read_leases(connection, names, self.timeout).await?).await)
         };
-        self.scan_names(prefix, "*", limit, read).await
+        self.scan_names(prefix, "*", read).await
     }
 
     /// Finds the keys whose names are `prefix` and then match the pattern `rest`, and passes them
@@ -233,20 +210,19 @@ impl RedisStore {
         &self,
         prefix: &str,
         rest: &str,
-        limit: Duration,
         mut found: impl AsyncFnMut(&AnyConnection, &[&str]) -> Result<bool, Cause>,
     ) -> Result<(), Cause> {
         let no_key = None;
         let explain = |cause| self.node.explain_query_timeout(no_key, cause);
-        let Ok(primaries) = timeout(limit, self.node.connect_to_primaries()).await else {
-            return Err(explain(late("connection", limit)));
+        let Ok(primaries) = timeout(self.timeout, self.node.connect_to_primaries()).await else {
+            return Err(explain(late("connection", self.timeout)));
         };
 
         let mut result = Ok(());
         for (name, connection) in primaries? {
             let scanned = match connection {
                 Ok(connection) => {
-                    self.scan_primary(&connection, prefix, rest, limit, &mut found)
+                    self.scan_primary(&connection, prefix, rest, &mut found)
                         .await
                 }
                 Err(cause) => Err(cause),
@@ -267,11 +243,10 @@ impl RedisStore {
         connection: &AnyConnection,
         prefix: &str,
         rest: &str,
-        limit: Duration,
         found: &mut impl AsyncFnMut(&AnyConnection, &[&str]) -> Result<bool, Cause>,
     ) -> Result<(), Cause> {
         if !self.node.is_cluster() {
-            within(limit, check_has_all_keys(connection, prefix)).await?;
+            within(self.timeout, check_has_all_keys(connection, prefix)).await?;
         }
 
         let pattern = pattern(prefix) + rest;
@@ -284,7 +259,7 @@ impl RedisStore {
                 .arg("COUNT")
                 .arg(SCAN_COUNT);
             let (next, names): (String, Vec<Vec<u8>>) =
-                within(limit, connection.query(&scan).map_err(cause)).await?;
+                within(self.timeout, connection.query(&scan).map_err(cause)).await?;
 
             // The name of a resource is text.
             let names: Vec<_> = names
