@@ -93,10 +93,8 @@ impl<'a> Queue<'a> {
 
         match (error, self.store.nodes.first()) {
             (Error::Server(fault), Some(node)) => {
-                let reply = NodeReply::<()> {
-                    node: node.name().to_owned(),
-                    reply: Err(without_name(fault.cause(), node.name())),
-                };
+                let cause = without_name(fault.cause(), node.name());
+                let reply = NodeReply::<()>::new(node, Err(cause));
                 self.store.failure(outcome, &[reply])
             }
             // A queue always has one node, so this is an error that has not come from the server.

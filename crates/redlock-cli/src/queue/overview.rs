@@ -120,10 +120,7 @@ async fn find_names(any: &Queue<'_>) -> Scan {
             Ok(redis) => redis.scan_names(no_prefix, PATTERN, found).await,
             Err(cause) => Err(cause),
         };
-        replies.push(NodeReply {
-            node: node.name().to_owned(),
-            reply,
-        });
+        replies.push(NodeReply::new(node, reply));
     }
 
     let has_failed = replies.iter().any(|node| node.reply.is_err());

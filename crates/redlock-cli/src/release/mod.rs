@@ -255,11 +255,7 @@ async fn delete(
 }
 
 fn sentence(status: &Status) -> String {
-    Report {
-        status,
-        full_tokens: false,
-    }
-    .sentence()
+    Report::with_short_tokens(status).sentence()
 }
 
 /// Asks whether to go on. Returns false if there is no answer.

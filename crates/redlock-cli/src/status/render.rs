@@ -18,7 +18,14 @@ pub(crate) struct Report<'a> {
     pub(crate) full_tokens: bool,
 }
 
-impl Report<'_> {
+impl<'a> Report<'a> {
+    pub(crate) const fn with_short_tokens(status: &'a Status) -> Self {
+        Self {
+            status,
+            full_tokens: false,
+        }
+    }
+
     /// Formats the verdict as a sentence. With several nodes, a table of the nodes comes first.
     pub(super) fn text(&self) -> String {
         if self.status.nodes.len() == 1 {

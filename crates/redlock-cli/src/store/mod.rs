@@ -35,6 +35,13 @@ pub(crate) struct NodeReply<T> {
     pub(crate) reply: Result<T, Cause>,
 }
 
+impl<T> NodeReply<T> {
+    pub(crate) fn new(node: &NodeStore, reply: Result<T, Cause>) -> Self {
+        let node = node.name().to_owned();
+        Self { node, reply }
+    }
+}
+
 impl Store {
     /// Creates a store that waits up to `timeout` for each reply.
     pub(crate) fn new(target: &Target, timeout: Duration) -> Result<Self, Failure> {
@@ -55,11 +62,7 @@ impl Store {
         let nodes = self
             .each(async |node| Ok(node.read(&[resource]).await?.pop().flatten()))
             .await;
-        Status {
-            resource: resource.to_owned(),
-            nodes,
-            evicting: Vec::new(),
-        }
+        Status::new(resource, nodes)
     }
 
     /// Does what [`status`](Self::status) does. If the resource is free, it also asks which nodes are
@@ -91,15 +94,9 @@ impl Store {
         }
 
         let replies = self.nodes.iter().zip(manager.read_key(resource).await);
-        let nodes = replies.map(|(node, (value, ttl))| NodeReply {
-            node: node.name().to_owned(),
-            reply: replies::key(value, ttl),
-        });
-        Status {
-            resource: resource.to_owned(),
-            nodes: nodes.collect(),
-            evicting: Vec::new(),
-        }
+        let nodes =
+            replies.map(|(node, (value, ttl))| NodeReply::new(node, replies::key(value, ttl)));
+        Status::new(resource, nodes.collect())
     }
 
     /// Deletes the key of a resource where it has this value. Each reply says whether it had.
@@ -113,9 +110,9 @@ impl Store {
         &mut self,
         action: impl AsyncFn(&mut NodeStore) -> Result<T, Cause>,
     ) -> Vec<NodeReply<T>> {
-        let ask = async |node: &mut NodeStore| NodeReply {
-            reply: action(node).await,
-            node: node.name().to_owned(),
+        let ask = async |node: &mut NodeStore| {
+            let reply = action(node).await;
+            NodeReply::new(node, reply)
         };
         join_all(self.nodes.iter_mut().map(ask)).await
     }

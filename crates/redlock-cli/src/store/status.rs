@@ -27,6 +27,15 @@ pub(crate) enum Verdict {
 }
 
 impl Status {
+    /// Creates a status in which no node is known to be evicting keys.
+    pub(crate) fn new(resource: &str, nodes: Vec<NodeReply<Option<Key>>>) -> Self {
+        Self {
+            resource: resource.to_owned(),
+            nodes,
+            evicting: Vec::new(),
+        }
+    }
+
     /// Returns the keys that were found.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
         self.nodes
