@@ -110,7 +110,7 @@ impl RedisStore {
         })
     }
 
-    /// Reads the key of each resource, in batches.
+    /// Reads the key of each resource, in batches, and keeps the connection for the next one.
     pub(super) async fn read(&mut self, resources: &[&str]) -> Result<Vec<Option<Key>>, Cause> {
         // On a cluster, each command for another shard opens a connection, so batches are small.
         let at_once = if self.node.is_cluster() {
@@ -120,28 +120,19 @@ impl RedisStore {
         };
 
         let mut keys = Vec::new();
-        for resources in resources.chunks(at_once) {
-            keys.extend(self.read_at_once(resources).await?);
+        for batch in resources.chunks(at_once) {
+            let read_all = async |connection: AnyConnection| {
+                let keys = read_keys(&connection, batch).await;
+                keys.map(|keys| (keys, connection)).map_err(cause)
+            };
+
+            // On a cluster, a new connection goes to the shard of the first key. Commands for other
+            // shards are redirected.
+            let kept = self.connection.take();
+            let (found, connection) = self.on_connection(batch[0], kept, read_all).await?;
+            self.connection = Some(connection);
+            keys.extend(found);
         }
-        Ok(keys)
-    }
-
-    /// Reads one batch of keys, and keeps the connection for the next one.
-    async fn read_at_once(&mut self, resources: &[&str]) -> Result<Vec<Option<Key>>, Cause> {
-        let Some(first) = resources.first() else {
-            return Ok(Vec::new());
-        };
-
-        let read_all = async |connection: AnyConnection| {
-            let keys = read_keys(&connection, resources).await;
-            keys.map(|keys| (keys, connection)).map_err(cause)
-        };
-
-        // On a cluster, a new connection goes to the shard of the first key. Commands for other
-        // shards are redirected.
-        let kept = self.connection.take();
-        let (keys, connection) = self.on_connection(first, kept, read_all).await?;
-        self.connection = Some(connection);
         Ok(keys)
     }
 
@@ -346,24 +337,23 @@ async fn read_leases(
 ) -> Result<Vec<(String, Key)>, Cause> {
     let query = connection.query_each("PTTL", names, &[]);
     let ttls = within(limit, query.map_err(cause)).await?;
-    let ttls: Vec<i64> = ttls.into_iter().collect::<Result<_, _>>().map_err(cause)?;
 
-    // `PTTL` is negative for a key that is gone or never expires.
-    let (names, ttls): (Vec<_>, Vec<_>) = names
-        .iter()
-        .copied()
-        .zip(ttls)
-        .filter(|(_, ttl)| *ttl >= 0)
-        .unzip();
-    let query = connection.query_each("GETRANGE", &names, &LEASE_RANGE);
+    let mut expiring = Vec::new();
+    let mut expiries = Vec::new();
+    for (&name, ttl) in names.iter().zip(ttls) {
+        // A key that is gone or never expires is no lease.
+        if let Some(expiry @ Expiry::In(_)) = Expiry::from_pttl(ttl.map_err(cause)?) {
+            expiring.push(name);
+            expiries.push(expiry);
+        }
+    }
+
+    let query = connection.query_each("GETRANGE", &expiring, &LEASE_RANGE);
     let values = within(limit, query.map_err(cause)).await?;
 
     let mut leases = Vec::new();
-    for ((name, ttl), reply) in names.into_iter().zip(ttls).zip(values) {
+    for ((name, expiry), reply) in expiring.into_iter().zip(expiries).zip(values) {
         let Some(value) = value(reply).map_err(cause)? else {
-            continue;
-        };
-        let Some(expiry) = Expiry::from_pttl(ttl) else {
             continue;
         };
 
