@@ -10,6 +10,7 @@ use redlock_driver::AnyConnection;
 
 use super::samples::Cycle;
 use crate::exit::{Code, Failure};
+use crate::output::time::millis;
 use crate::store::Store;
 
 /// One connection to each reachable node, and the commands for acquire and release.
@@ -57,7 +58,7 @@ impl Baseline {
             .arg(TOKEN)
             .arg("NX")
             .arg("PX")
-            .arg(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
+            .arg(millis(ttl));
 
         let mut release = redis::cmd("EVALSHA");
         release

@@ -9,7 +9,7 @@ use crate::args::{FenceArgs, MAX_COUNTER, key_name};
 use crate::exit::{Code, Failure};
 use crate::nodes::Target;
 use crate::output::stderr::note;
-use crate::output::stdout::{escape_json, print};
+use crate::output::stdout::{json_indented, print};
 use crate::runtime::block_on;
 use crate::store::{Store, count_replies};
 
@@ -47,7 +47,7 @@ pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
     })?;
 
     let text = if args.json {
-        escape_json(&format!("{:#}\n", render::json(&args.key, &counters)))
+        json_indented(&render::json(&args.key, &counters))
     } else {
         render::text(&counters)
     };

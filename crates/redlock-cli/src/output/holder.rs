@@ -1,9 +1,10 @@
-//! Describes holders and times. All text from a server is escaped.
+//! Describes holders. All text from a server is escaped.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use redlock_tokio::{Holder, printable};
 
+use super::time::{self, duration};
 use crate::store::{Expiry, Key, Value};
 use crate::ticket;
 
@@ -88,16 +89,8 @@ pub(crate) fn times(key: &Key) -> String {
 }
 
 /// Returns the time since the lease was acquired: zero if the clock of the holder is ahead of ours.
-#[allow(
-    clippy::disallowed_methods,
-    reason = "the holder has stored its wall clock, and the result is only used for messages"
-)]
 pub(crate) fn age(holder: &Holder) -> Option<Duration> {
-    Some(
-        SystemTime::now()
-            .duration_since(holder.since()?)
-            .unwrap_or_default(),
-    )
+    holder.since().map(time::age)
 }
 
 pub(crate) fn expiry(expiry: Expiry) -> String {
@@ -108,38 +101,12 @@ pub(crate) fn expiry(expiry: Expiry) -> String {
     }
 }
 
-/// Formats a duration in one unit, with a fraction below 10 s.
-pub(crate) fn duration(duration: Duration) -> String {
-    match duration.as_secs() {
-        0..10 => format!("{:.1} s", duration.as_secs_f64()),
-        seconds @ 10..120 => format!("{seconds} s"),
-        seconds @ 120..7200 => format!("{} min", seconds / 60),
-        seconds @ 7200..259_200 => format!("{} h", seconds / 3600),
-        seconds => format!("{} days", seconds / 86_400),
-    }
-}
-
 /// Number of characters in a shortened token.
 const SHORT_TOKEN_LEN: usize = 8;
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn durations_have_one_unit() {
-        for (millis, text) in [
-            (0, "0.0 s"),
-            (9_949, "9.9 s"),
-            (12_600, "12 s"),
-            (119_999, "119 s"),
-            (1_800_000, "30 min"),
-            (86_400_000, "24 h"),
-            (864_000_000, "10 days"),
-        ] {
-            assert_eq!(duration(Duration::from_millis(millis)), text);
-        }
-    }
 
     #[test]
     fn only_long_tokens_are_shortened() {

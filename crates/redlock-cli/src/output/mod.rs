@@ -7,3 +7,4 @@ pub(crate) mod names;
 pub(crate) mod stderr;
 pub(crate) mod stdout;
 pub(crate) mod table;
+pub(crate) mod time;

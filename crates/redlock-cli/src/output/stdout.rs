@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::io::{self, Write as _};
 
 use redlock_tokio::printable;
+use serde_json::Value;
 
 /// Writes to standard output. Returns false if that has failed.
 pub(crate) fn print(text: &str) -> bool {
@@ -17,9 +18,22 @@ pub(crate) fn write(text: &str) -> io::Result<()> {
         .and_then(|()| stdout.flush())
 }
 
+/// Formats JSON as one line.
+pub(crate) fn json_line(value: &Value) -> String {
+    let text = value.to_string();
+    // `escape_json` is slow for a million lines, and few need it.
+    let is_plain = matches!(printable(&text), Cow::Borrowed(_));
+    (if is_plain { text } else { escape_json(&text) }) + "\n"
+}
+
+/// Formats JSON with one line for each field.
+pub(crate) fn json_indented(value: &Value) -> String {
+    escape_json(&format!("{value:#}\n"))
+}
+
 /// Replaces control characters in JSON by `\uXXXX`, so that they cannot change a terminal. They
 /// occur in strings only, so the parsed value stays the same.
-pub(crate) fn escape_json(text: &str) -> String {
+fn escape_json(text: &str) -> String {
     let escape = |letter: char| match printable(letter.encode_utf8(&mut [0; 4])) {
         Cow::Owned(_) if letter != '\n' => format!("\\u{:04x}", u32::from(letter)),
         _ => letter.to_string(),
@@ -40,10 +54,7 @@ mod tests {
                 !escaped.contains(['\u{9b}', '\u{7f}', '\u{202e}', '\u{1b}']),
                 "{escaped}"
             );
-            assert_eq!(
-                serde_json::from_str::<serde_json::Value>(&escaped).unwrap(),
-                value
-            );
+            assert_eq!(serde_json::from_str::<Value>(&escaped).unwrap(), value);
         }
     }
 }

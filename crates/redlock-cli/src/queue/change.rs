@@ -8,8 +8,9 @@ use redlock_tokio::claims::{Counts, Error};
 use serde_json::json;
 
 use super::handle::{Queue, is_forbidden, print};
-use super::render::{Summary, items, json_line};
+use super::render::{Summary, items};
 use crate::exit::{Code, Failure};
+use crate::output::stdout::json_line;
 
 pub(super) async fn revive(queue: &Queue<'_>, id: &str, json: bool) -> Result<(), Failure> {
     let changed = queue.claims.revive(id).await;

@@ -6,9 +6,10 @@ use std::hash::{BuildHasher as _, RandomState};
 use redlock_tokio::claims::{Error, Item};
 
 use super::handle::{self, Queue};
-use super::render::{List, json_line};
+use super::render::List;
 use crate::exit::Failure;
 use crate::output::stderr::note;
+use crate::output::stdout::json_line;
 use crate::output::table::table;
 
 /// Prints all items of a list.

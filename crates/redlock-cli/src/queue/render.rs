@@ -1,6 +1,5 @@
 //! Turns a queue and its items into text and JSON. All text from the server is escaped.
 
-use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::time::{Duration, SystemTime};
 
@@ -8,9 +7,9 @@ use redlock_tokio::claims::{Counts, Item};
 use redlock_tokio::printable;
 use serde_json::{Value, json};
 
-use crate::output::holder::duration;
-use crate::output::stdout::escape_json;
+use crate::output::stdout::json_line;
 use crate::output::table::table;
+use crate::output::time::{age, duration, millis, now, since_1970};
 
 /// What is shown of a queue as a whole.
 pub(super) struct Summary {
@@ -219,13 +218,6 @@ pub(super) fn items(count: u64) -> String {
     }
 }
 
-pub(super) fn json_line(value: &Value) -> String {
-    let text = value.to_string();
-    // `escape_json` is slow for a million lines, and few need it.
-    let is_plain = matches!(printable(&text), Cow::Borrowed(_));
-    (if is_plain { text } else { escape_json(&text) }) + "\n"
-}
-
 /// Escapes a text for a table, so that two texts never look the same: also its backslashes, and a
 /// space at either end.
 pub(super) fn cell(text: &str) -> String {
@@ -259,30 +251,6 @@ fn payload_start(payload: &[u8]) -> String {
         Err(_) if payload.len() > SHOWN => payload[..SHOWN].escape_ascii().to_string() + "…",
         Err(_) => payload.escape_ascii().to_string(),
     }
-}
-
-/// Returns zero if the clock of the server is ahead of ours.
-fn age(time: SystemTime) -> Duration {
-    now().duration_since(time).unwrap_or_default()
-}
-
-#[allow(
-    clippy::disallowed_methods,
-    reason = "the server has stored its wall clock, and the result is only shown"
-)]
-fn now() -> SystemTime {
-    SystemTime::now()
-}
-
-fn since_1970(time: SystemTime) -> u64 {
-    millis(
-        time.duration_since(SystemTime::UNIX_EPOCH)
-            .unwrap_or_default(),
-    )
-}
-
-fn millis(duration: Duration) -> u64 {
-    duration.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
 /// How many characters or bytes of a payload a table shows.

@@ -13,7 +13,7 @@ use crate::args::{StatusArgs, key_name};
 use crate::exit::{Code, Failure};
 use crate::nodes::Target;
 use crate::output::stderr::note;
-use crate::output::stdout::{escape_json, print};
+use crate::output::stdout::{json_indented, json_line, print};
 use crate::runtime::block_on;
 use crate::store::{Status, Store, Verdict};
 
@@ -73,9 +73,9 @@ fn format(args: &StatusArgs, statuses: &[Status]) -> String {
         if !args.json {
             report.text()
         } else if has_several_objects {
-            escape_json(&format!("{}\n", report.json()))
+            json_line(&report.json())
         } else {
-            escape_json(&format!("{:#}\n", report.json()))
+            json_indented(&report.json())
         }
     };
     let text: String = statuses.iter().map(one).collect();

@@ -1,6 +1,6 @@
 //! Formats the status of a resource as text and as JSON.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use redlock_core::server_at;
 use redlock_tokio::printable;
@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::output::holder;
 use crate::output::table::table;
+use crate::output::time::millis;
 use crate::store::{Key, NodeReply, Status, Verdict, reason};
 use crate::ticket;
 
@@ -169,12 +170,10 @@ impl<'a> Report<'a> {
     }
 }
 
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use redlock_tokio::{Cause, CauseKind};
 
     use super::*;

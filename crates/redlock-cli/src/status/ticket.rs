@@ -12,7 +12,7 @@ use super::render::Report;
 use crate::args::StatusArgs;
 use crate::exit::{Code, Failure};
 use crate::output::stderr::note;
-use crate::output::stdout::{escape_json, print};
+use crate::output::stdout::{json_indented, print};
 use crate::runtime::block_on;
 use crate::store::{Status, Store, count_replies};
 use crate::ticket;
@@ -65,7 +65,7 @@ pub(super) fn run(
     if args.json {
         let mut object = report.json();
         object["ticket_holds"] = json!(holds);
-        print(&escape_json(&format!("{object:#}\n")));
+        print(&json_indented(&object));
     } else {
         print(&format!("{}{answer}\n", report.text()));
     }
