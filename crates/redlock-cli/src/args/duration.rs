@@ -4,15 +4,6 @@ use std::time::Duration;
 
 use super::pasted;
 
-/// The value of `--wait`: how long to wait for a lease.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WaitLimit {
-    /// Try once.
-    Once,
-    For(Duration),
-    Forever,
-}
-
 /// Parses a duration such as `10s`, `1m 30s` or `200ms`. Zero needs no unit.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let text = text.trim();
@@ -67,16 +58,13 @@ pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Parses a [`duration`] or `forever`. Zero means to try once.
-pub(crate) fn wait_limit(text: &str) -> Result<WaitLimit, String> {
+/// Parses the value of `--wait`: a [`duration`], or `forever` for [`Duration::MAX`]. Zero means to
+/// try once.
+pub(crate) fn wait_limit(text: &str) -> Result<Duration, String> {
     if text.trim().eq_ignore_ascii_case("forever") {
-        return Ok(WaitLimit::Forever);
+        return Ok(Duration::MAX);
     }
-    match duration(text) {
-        Ok(Duration::ZERO) => Ok(WaitLimit::Once),
-        Ok(duration) => Ok(WaitLimit::For(duration)),
-        Err(reason) => Err(format!("{reason}; 0 for one try, or forever")),
-    }
+    duration(text).map_err(|reason| format!("{reason}; 0 for one try, or forever"))
 }
 
 #[cfg(test)]
@@ -129,13 +117,10 @@ mod tests {
 
     #[test]
     fn a_wait_limit_is_a_duration_zero_or_forever() {
-        assert_eq!(wait_limit("0"), Ok(WaitLimit::Once));
-        assert_eq!(wait_limit("0ms"), Ok(WaitLimit::Once));
-        assert_eq!(wait_limit("Forever"), Ok(WaitLimit::Forever));
-        assert_eq!(
-            wait_limit("5m"),
-            Ok(WaitLimit::For(Duration::from_secs(300)))
-        );
+        assert_eq!(wait_limit("0"), Ok(Duration::ZERO));
+        assert_eq!(wait_limit("0ms"), Ok(Duration::ZERO));
+        assert_eq!(wait_limit("Forever"), Ok(Duration::MAX));
+        assert_eq!(wait_limit("5m"), Ok(Duration::from_secs(300)));
         assert!(
             wait_limit("ever")
                 .unwrap_err()

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::args::WaitLimit;
 use crate::output::stderr::note;
 use crate::store::{NodeReply, Store, count_replies};
 
@@ -17,12 +16,7 @@ pub(crate) struct Retry {
 
 impl Retry {
     /// Starts the time of `--wait`.
-    pub(crate) fn new(wait: WaitLimit, delay: Duration) -> Self {
-        let limit = match wait {
-            WaitLimit::Once => Duration::ZERO,
-            WaitLimit::For(limit) => limit,
-            WaitLimit::Forever => Duration::MAX,
-        };
+    pub(crate) fn new(limit: Duration, delay: Duration) -> Self {
         Self {
             started: Instant::now(),
             limit,
