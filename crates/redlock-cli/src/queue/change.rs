@@ -5,82 +5,62 @@ use std::time::Duration;
 
 use redlock_tokio::Fault;
 use redlock_tokio::claims::{Counts, Error};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::handle::{Queue, is_forbidden, print};
 use super::render::{Summary, items};
 use crate::exit::{Code, Failure};
 use crate::output::stdout::json_line;
 
-pub(super) async fn revive(queue: &Queue<'_>, id: &str, json: bool) -> Result<(), Failure> {
+pub(super) async fn revive(queue: &Queue<'_>, id: &str) -> Result<(), Failure> {
     let changed = queue.claims.revive(id).await;
-    report(queue, changed, "failed item", id, "revived", json)
+    report(queue, changed, "failed item", id, "revived")
 }
 
-pub(super) async fn remove(queue: &Queue<'_>, id: &str, json: bool) -> Result<(), Failure> {
+pub(super) async fn remove(queue: &Queue<'_>, id: &str) -> Result<(), Failure> {
     let changed = queue.claims.remove(id).await;
-    report(queue, changed, "item", id, "removed", json)
+    report(queue, changed, "item", id, "removed")
 }
 
-pub(super) async fn revive_all(queue: &Queue<'_>, json: bool) -> Result<(), Failure> {
+pub(super) async fn revive_all(queue: &Queue<'_>) -> Result<(), Failure> {
     let mut revived = 0;
     let result = queue.claims.revive_all(&mut revived).await;
     result.map_err(|error| unfinished(queue, "revived", revived, error))?;
 
-    let text = if json {
-        json_line(&json!({ "queue": queue.name, "revived": revived }))
-    } else {
-        format!("revived {}\n", items(revived))
-    };
-    print(&text).map(drop)
+    let object = json!({ "queue": queue.name, "revived": revived });
+    print_result(queue, &object, &format!("revived {}", items(revived)))
 }
 
 /// Deletes all items that no worker has, and prints how many it has deleted and left.
-pub(super) async fn clear(queue: &Queue<'_>, json: bool) -> Result<(), Failure> {
+pub(super) async fn clear(queue: &Queue<'_>) -> Result<(), Failure> {
     let mut deleted = 0;
     let result = queue.claims.clear(&mut deleted).await;
     let failure = |error| unfinished(queue, "deleted", deleted, error);
     result.map_err(failure)?;
     let claimed = queue.claims.counts().await.map_err(failure)?.claimed;
 
-    let text = if json {
-        json_line(&json!({ "queue": queue.name, "deleted": deleted, "claimed": claimed }))
-    } else if claimed == 0 {
-        format!("deleted {}\n", items(deleted))
-    } else {
-        format!(
-            "deleted {}, and left {} that workers have. {CLAIMED}\n",
-            items(deleted),
-            items(claimed)
-        )
-    };
-    print(&text).map(drop)
+    let mut text = format!("deleted {}", items(deleted));
+    if claimed > 0 {
+        text += &format!(", and left {} that workers have. {CLAIMED}", items(claimed));
+    }
+    let object = json!({ "queue": queue.name, "deleted": deleted, "claimed": claimed });
+    print_result(queue, &object, &text)
 }
 
 /// Deletes the dead letters of at least this age, and prints how many it has deleted and left.
-pub(super) async fn clear_failed(
-    queue: &Queue<'_>,
-    age: Duration,
-    json: bool,
-) -> Result<(), Failure> {
+pub(super) async fn clear_failed(queue: &Queue<'_>, age: Duration) -> Result<(), Failure> {
     let mut deleted = 0;
     let result = queue.claims.clear_failed_counting(age, &mut deleted).await;
     let failure = |error| unfinished(queue, "deleted", deleted, error);
     result.map_err(failure)?;
     let failed = queue.claims.counts().await.map_err(failure)?.failed;
 
-    let text = if json {
-        json_line(&json!({ "queue": queue.name, "deleted": deleted, "failed": failed }))
-    } else if failed == 0 {
-        format!("deleted {}\n", items(deleted))
-    } else {
-        format!(
-            "deleted {}, and left {} that failed more recently\n",
-            items(deleted),
-            items(failed)
-        )
-    };
-    print(&text).map(drop)
+    let mut text = format!("deleted {}", items(deleted));
+    if failed > 0 {
+        text += &format!(", and left {} that failed more recently", items(failed));
+    }
+    let object = json!({ "queue": queue.name, "deleted": deleted, "failed": failed });
+    print_result(queue, &object, &text)
 }
 
 /// Returns the error for `--clear` without `--yes`, which says what would be deleted.
@@ -153,7 +133,6 @@ fn report(
     wanted: &str,
     id: &str,
     state: &str,
-    json: bool,
 ) -> Result<(), Failure> {
     let is_changed = changed.map_err(|error| {
         let outcome = match error {
@@ -172,10 +151,16 @@ fn report(
         return Err(Failure::new(Code::UNCHANGED, message));
     }
 
-    let text = if json {
-        json_line(&json!({ "queue": queue.name, "id": id, "state": state }))
+    let object = json!({ "queue": queue.name, "id": id, "state": state });
+    print_result(queue, &object, &format!("{id:?} is {state}"))
+}
+
+/// Prints one line: `object` with `--json`, and otherwise `text`.
+fn print_result(queue: &Queue<'_>, object: &Value, text: &str) -> Result<(), Failure> {
+    let line = if queue.json {
+        json_line(object)
     } else {
-        format!("{id:?} is {state}\n")
+        format!("{text}\n")
     };
-    print(&text).map(drop)
+    print(&line).map(drop)
 }

@@ -9,10 +9,10 @@ use std::io;
 
 use redlock_core::{Cause, server_at};
 use redlock_tokio::Config;
-use redlock_tokio::claims::{Claims, Counts, Error};
+use redlock_tokio::claims::{Claims, Error};
 
 use super::render::Summary;
-use crate::args::NodeArgs;
+use crate::args::QueueArgs;
 use crate::exit::{Code, Failure};
 use crate::nodes::Target;
 use crate::output::stdout::write;
@@ -24,13 +24,15 @@ pub(super) struct Queue<'a> {
     pub(super) claims: Claims,
     /// Describes the failure of the node.
     pub(super) store: Store,
+    /// Whether `--json` is given.
+    pub(super) json: bool,
 }
 
 impl<'a> Queue<'a> {
     /// Checks the name and the nodes, and makes the handle. Does not connect.
-    pub(super) fn new(name: &'a str, nodes: &NodeArgs) -> Result<Self, Failure> {
-        let target = Target::from_args(nodes)?;
-        let timeout = nodes.query_timeout();
+    pub(super) fn new(name: &'a str, args: &QueueArgs) -> Result<Self, Failure> {
+        let target = Target::from_args(&args.nodes)?;
+        let timeout = args.nodes.query_timeout();
         let manager = target.manager(Config::builder().operation_timeout(timeout).build()?)?;
 
         let claims = Claims::new(&manager, name).map_err(|error| match error {
@@ -45,6 +47,7 @@ impl<'a> Queue<'a> {
             name,
             claims,
             store: Store::new(&target, timeout)?,
+            json: args.json,
         })
     }
 
@@ -60,10 +63,8 @@ impl<'a> Queue<'a> {
             && let Ok(keys @ Ordering::Greater) = self.claims.compare_keys().await
         {
             summary = Some(Summary {
-                counts: Counts::default(),
-                oldest_age: None,
-                failed_at: None,
                 keys: Some(keys),
+                ..Summary::default()
             });
         }
 

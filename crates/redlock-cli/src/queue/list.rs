@@ -16,12 +16,12 @@ use crate::output::table::table;
 ///
 /// Reads the next page only when the last one is written, so a list of any length needs the memory
 /// of one page.
-pub(super) async fn print(queue: &Queue<'_>, list: List, json: bool) -> Result<(), Failure> {
+pub(super) async fn print(queue: &Queue<'_>, list: List) -> Result<(), Failure> {
     let from_start = None;
     let mut page = read(queue, list, from_start)
         .await
         .map_err(|error| queue.read_failure(error))?;
-    if page.is_empty() && !json {
+    if page.is_empty() && !queue.json {
         note(&format!(
             "the queue {:?} has no {} item",
             queue.name,
@@ -42,7 +42,7 @@ pub(super) async fn print(queue: &Queue<'_>, list: List, json: bool) -> Result<(
         }
 
         for items in page.chunks(items_at_once(&page)) {
-            let text = if json {
+            let text = if queue.json {
                 items
                     .iter()
                     .map(|item| json_line(&list.json(item)))

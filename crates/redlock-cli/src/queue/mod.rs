@@ -19,7 +19,7 @@ pub(crate) fn run(args: &QueueArgs) -> Result<Code, Failure> {
     block_on(async {
         match &args.name {
             Some(name) => run_on_queue(name, args).await?,
-            None => overview::print(&args.nodes, args.json).await?,
+            None => overview::print(args).await?,
         }
         Ok(Code::OK)
     })
@@ -27,7 +27,7 @@ pub(crate) fn run(args: &QueueArgs) -> Result<Code, Failure> {
 
 /// Does what the options ask for. Without an action, prints the counts of the queue.
 async fn run_on_queue(name: &str, args: &QueueArgs) -> Result<(), Failure> {
-    let queue = Queue::new(name, &args.nodes)?;
+    let queue = Queue::new(name, args)?;
     // A misspelled name must not look like an empty queue.
     let summary = queue.summary().await?;
 
@@ -35,17 +35,17 @@ async fn run_on_queue(name: &str, args: &QueueArgs) -> Result<(), Failure> {
     if args.clear {
         clear(&queue, &summary, args).await
     } else if args.failed {
-        list::print(&queue, List::Failed, args.json).await
+        list::print(&queue, List::Failed).await
     } else if args.claimed {
-        list::print(&queue, List::Claimed, args.json).await
+        list::print(&queue, List::Claimed).await
     } else if let Some(id) = &args.revive {
-        change::revive(&queue, id, args.json).await
+        change::revive(&queue, id).await
     } else if let Some(id) = &args.remove {
-        change::remove(&queue, id, args.json).await
+        change::remove(&queue, id).await
     } else if args.revive_all {
-        change::revive_all(&queue, args.json).await
+        change::revive_all(&queue).await
     } else {
-        print_summary(name, &summary, args.json)
+        print_summary(name, &summary, queue.json)
     }
 }
 
@@ -56,13 +56,13 @@ async fn clear(queue: &Queue<'_>, summary: &Summary, args: &QueueArgs) -> Result
         if !args.yes {
             return Err(change::preview_clear_failed(queue, age).await);
         }
-        return change::clear_failed(queue, age, args.json).await;
+        return change::clear_failed(queue, age).await;
     }
 
     if !args.yes {
         return Err(change::preview_clear(queue, summary).await);
     }
-    change::clear(queue, args.json).await
+    change::clear(queue).await
 }
 
 fn print_summary(name: &str, summary: &Summary, json: bool) -> Result<(), Failure> {

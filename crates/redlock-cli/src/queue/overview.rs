@@ -7,18 +7,11 @@ use redlock_tokio::claims::Error;
 
 use super::handle::{self, Queue, is_forbidden, is_of_another_type, summary};
 use super::render::Summary;
-use crate::args::NodeArgs;
+use crate::args::QueueArgs;
 use crate::exit::Failure;
 use crate::output::stderr::note;
 use crate::output::table::table;
 use crate::store::NodeReply;
-
-/// The names of queues that the keys on the node suggest.
-struct Scan {
-    names: BTreeSet<String>,
-    /// Why the search is not complete, if so.
-    failure: Option<Failure>,
-}
 
 /// The queues that were read.
 #[derive(Default)]
@@ -27,23 +20,25 @@ struct Overview<'a> {
     queues: Vec<(&'a str, Summary)>,
     /// How many queues the user may not read.
     forbidden: usize,
-    /// The first reason why queues may be missing.
+    /// Why the other queues were not read.
     failure: Option<Failure>,
 }
 
 /// Prints the counts of all queues. After a failure, prints those that were read, and then fails.
-pub(super) async fn print(nodes: &NodeArgs, json: bool) -> Result<(), Failure> {
+pub(super) async fn print(args: &QueueArgs) -> Result<(), Failure> {
     // The handles of all queues are made from this one, and share its connections. No queue named
     // "any" has to exist.
-    let any = Queue::new("any", nodes)?;
-    let scan = find_names(&any).await;
+    let any = Queue::new("any", args)?;
+    let mut names = BTreeSet::new();
+    let scanned = find_names(&any, &mut names).await;
     let Overview {
         queues,
         forbidden,
         failure,
-    } = read_queues(&any, &scan).await;
+    } = read_queues(&any, &names).await;
+    let failure = scanned.err().or(failure);
 
-    if json {
+    if args.json {
         let lines = queues.iter().map(|(name, summary)| summary.json(name));
         handle::print(&lines.collect::<String>())?;
     } else if !queues.is_empty() {
@@ -58,7 +53,9 @@ pub(super) async fn print(nodes: &NodeArgs, json: bool) -> Result<(), Failure> {
         if let Some(warning) = summary.warning(name) {
             note(&warning);
         }
-        if !json && let Some(suspects) = summary.suspects() {
+        if !args.json
+            && let Some(suspects) = summary.suspects()
+        {
             note(&format!("the queue {name:?} has {suspects}"));
         }
     }
@@ -75,16 +72,13 @@ pub(super) async fn print(nodes: &NodeArgs, json: bool) -> Result<(), Failure> {
 }
 
 /// Reads the queues that a scan has found, in the order of their names, until the node fails.
-async fn read_queues<'a>(any: &Queue<'_>, scan: &'a Scan) -> Overview<'a> {
+async fn read_queues<'a>(any: &Queue<'_>, names: &'a BTreeSet<String>) -> Overview<'a> {
     let read = async |name: &str| summary(&any.claims.with_name(name)?).await;
-    let mut summaries = stream::iter(&scan.names)
+    let mut summaries = stream::iter(names)
         .map(async |name| (name, read(name).await))
         .buffered(AT_ONCE);
 
-    let mut overview = Overview {
-        failure: scan.failure.clone(),
-        ..Overview::default()
-    };
+    let mut overview = Overview::default();
     while let Some((name, summary)) = summaries.next().await {
         match summary {
             Ok(Some(summary)) => overview.queues.push((name, summary)),
@@ -93,9 +87,7 @@ async fn read_queues<'a>(any: &Queue<'_>, scan: &'a Scan) -> Overview<'a> {
             Err(error) if is_of_another_type(&error) => {}
             Err(error) if is_forbidden(&error) => overview.forbidden += 1,
             Err(error) => {
-                if overview.failure.is_none() {
-                    overview.failure = Some(any.failure(INCOMPLETE, error));
-                }
+                overview.failure = Some(any.failure(INCOMPLETE, error));
                 break;
             }
         }
@@ -103,9 +95,9 @@ async fn read_queues<'a>(any: &Queue<'_>, scan: &'a Scan) -> Overview<'a> {
     overview
 }
 
-/// Scans the node for keys whose names are like those of a queue.
-async fn find_names(any: &Queue<'_>) -> Scan {
-    let mut names = BTreeSet::new();
+/// Scans the node for keys whose names are like those of a queue, and adds these queues to `names`.
+/// Fails if the search is not complete.
+async fn find_names(any: &Queue<'_>, names: &mut BTreeSet<String>) -> Result<(), Failure> {
     let mut replies = Vec::new();
     let no_prefix = "";
 
@@ -123,9 +115,10 @@ async fn find_names(any: &Queue<'_>) -> Scan {
         replies.push(NodeReply::new(node, reply));
     }
 
-    let has_failed = replies.iter().any(|node| node.reply.is_err());
-    let failure = has_failed.then(|| any.store.failure(INCOMPLETE, &replies));
-    Scan { names, failure }
+    if replies.iter().any(|node| node.reply.is_err()) {
+        return Err(any.store.failure(INCOMPLETE, &replies));
+    }
+    Ok(())
 }
 
 /// Returns the name of the queue that would have this key. Either key of a queue may have been

@@ -12,6 +12,7 @@ use crate::output::table::table;
 use crate::output::time::{age, duration, millis, now, since_1970};
 
 /// What is shown of a queue as a whole.
+#[derive(Default)]
 pub(super) struct Summary {
     pub(super) counts: Counts,
     pub(super) oldest_age: Option<Duration>,
