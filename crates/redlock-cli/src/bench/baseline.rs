@@ -7,6 +7,7 @@ use futures_util::stream::FuturesUnordered;
 use redis::{Cmd, Script, Value};
 use redlock_core::script::COMPARE_AND_DELETE;
 use redlock_driver::AnyConnection;
+use tokio::time::Instant;
 
 use super::samples::Cycle;
 use crate::exit::{Code, Failure};
@@ -77,20 +78,20 @@ impl Baseline {
 
     /// Acquires and releases once, and returns how long each took. The key is deleted at every node
     /// when this returns.
-    pub(super) async fn cycle(&self, clock: impl Fn() -> Duration) -> Result<Cycle, Failure> {
-        let started = clock();
+    pub(super) async fn cycle(&self) -> Result<Cycle, Failure> {
+        let started = Instant::now();
         let pending_acquires = self.until_quorum(&self.acquire, &Value::Okay).await?;
-        let acquired = clock();
+        let acquired = Instant::now();
         let pending_releases = self.until_quorum(&self.release, &Value::Int(1)).await?;
-        let released = clock();
+        let released = Instant::now();
 
         // Replies after the quorum are not measured. Await them here, so that they do not slow the
         // next cycle down.
         pending_acquires.collect::<Vec<_>>().await;
         pending_releases.collect::<Vec<_>>().await;
         Ok(Cycle {
-            acquire: acquired.saturating_sub(started),
-            release: released.saturating_sub(acquired),
+            acquire: acquired - started,
+            release: released - acquired,
         })
     }
 

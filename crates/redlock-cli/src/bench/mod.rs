@@ -11,7 +11,7 @@ use redlock_tokio::Lock;
 use tokio::time::Instant;
 
 use baseline::Baseline;
-use samples::{Cycle, Cycles, Samples};
+use samples::{Cycle, Cycles, percentiles};
 
 use crate::args::BenchArgs;
 use crate::exit::{Code, Failure};
@@ -69,17 +69,15 @@ struct Measured {
 /// Times this many cycles of a lease and of the bare commands, after a warm-up.
 async fn measure(lock: &Lock, baseline: &Baseline, cycles: u32) -> Result<Measured, Failure> {
     let mut measured = Measured::default();
-    let started = Instant::now();
-    let clock = || started.elapsed();
 
     for cycle in 0..WARM_UP + cycles {
         // The first of the two may be slower or faster than the second, so the order alternates.
         let (lease_times, baseline_times) = if cycle % 2 == 0 {
-            let lease_times = lease_cycle(lock, clock).await?;
-            (lease_times, baseline.cycle(clock).await?)
+            let lease_times = lease_cycle(lock).await?;
+            (lease_times, baseline.cycle().await?)
         } else {
-            let baseline_times = baseline.cycle(clock).await?;
-            (lease_cycle(lock, clock).await?, baseline_times)
+            let baseline_times = baseline.cycle().await?;
+            (lease_cycle(lock).await?, baseline_times)
         };
 
         if cycle >= WARM_UP {
@@ -91,22 +89,22 @@ async fn measure(lock: &Lock, baseline: &Baseline, cycles: u32) -> Result<Measur
 }
 
 /// Acquires and releases a lease, and returns how long each took.
-async fn lease_cycle(lock: &Lock, clock: impl Fn() -> Duration) -> Result<Cycle, Failure> {
-    let started = clock();
+async fn lease_cycle(lock: &Lock) -> Result<Cycle, Failure> {
+    let started = Instant::now();
     let lease = lock.try_acquire().await?;
-    let acquired = clock();
+    let acquired = Instant::now();
     lease.release().await?;
-    let released = clock();
+    let released = Instant::now();
 
     Ok(Cycle {
-        acquire: acquired.saturating_sub(started),
-        release: released.saturating_sub(acquired),
+        acquire: acquired - started,
+        release: released - acquired,
     })
 }
 
 impl Measured {
     fn table(&self) -> String {
-        let mut text = format!("{:22}{:>11}{:>11}{:>11}\n", "", "p50", "p90", "p99");
+        let mut text = row("", ["p50", "p90", "p99"].map(str::to_owned));
         text += &compare("acquire", &self.lease.acquire, &self.baseline.acquire);
         text += &compare("release", &self.lease.release, &self.baseline.release);
         text + &format!(
@@ -118,9 +116,9 @@ impl Measured {
 }
 
 /// Formats the percentiles of one operation: for leases, for the bare commands, and their ratio.
-fn compare(operation: &str, lease: &Samples, baseline: &Samples) -> String {
-    let lease = lease.percentiles();
-    let baseline = baseline.percentiles();
+fn compare(operation: &str, lease: &[Duration], baseline: &[Duration]) -> String {
+    let lease = percentiles(lease);
+    let baseline = percentiles(baseline);
     let ratios = [0, 1, 2].map(|rank| lease[rank].as_secs_f64() / baseline[rank].as_secs_f64());
 
     let time = |duration: Duration| format!("{duration:.1?}");

@@ -12,49 +12,31 @@ pub(super) struct Cycle {
 /// The measured durations of many cycles.
 #[derive(Default)]
 pub(super) struct Cycles {
-    pub(super) acquire: Samples,
-    pub(super) release: Samples,
+    pub(super) acquire: Vec<Duration>,
+    pub(super) release: Vec<Duration>,
 }
 
 impl Cycles {
     pub(super) fn add(&mut self, cycle: Cycle) {
-        self.acquire.add(cycle.acquire);
-        self.release.add(cycle.release);
+        self.acquire.push(cycle.acquire);
+        self.release.push(cycle.release);
     }
 
     pub(super) fn per_second(&self) -> f64 {
         let count = u32::try_from(self.acquire.len()).unwrap_or(u32::MAX);
-        let time = self.acquire.sum() + self.release.sum();
+        let time: Duration = self.acquire.iter().chain(&self.release).sum();
         f64::from(count) / time.as_secs_f64()
     }
 }
 
-/// The measured durations of one operation.
-#[derive(Default)]
-pub(super) struct Samples(Vec<Duration>);
-
-impl Samples {
-    pub(super) fn add(&mut self, duration: Duration) {
-        self.0.push(duration);
-    }
-
-    /// Returns the 50th, 90th and 99th percentile.
-    pub(super) fn percentiles(&self) -> [Duration; 3] {
-        let mut sorted = self.0.clone();
-        sorted.sort_unstable();
-        [50, 90, 99].map(|percent| {
-            let rank = (sorted.len() * percent).div_ceil(100).max(1);
-            sorted.get(rank - 1).copied().unwrap_or_default()
-        })
-    }
-
-    pub(super) const fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    pub(super) fn sum(&self) -> Duration {
-        self.0.iter().sum()
-    }
+/// Returns the 50th, 90th and 99th percentile.
+pub(super) fn percentiles(samples: &[Duration]) -> [Duration; 3] {
+    let mut sorted = samples.to_vec();
+    sorted.sort_unstable();
+    [50, 90, 99].map(|percent| {
+        let rank = (sorted.len() * percent).div_ceil(100).max(1);
+        sorted.get(rank - 1).copied().unwrap_or_default()
+    })
 }
 
 #[cfg(test)]
@@ -63,22 +45,25 @@ mod tests {
 
     #[test]
     fn percentiles_are_nearest_ranks() {
-        let mut samples = Samples::default();
+        let mut cycles = Cycles::default();
         for millis in (1..=200).rev() {
-            samples.add(Duration::from_millis(millis));
+            cycles.add(Cycle {
+                acquire: Duration::from_millis(millis),
+                release: Duration::from_millis(1),
+            });
         }
         assert_eq!(
-            samples.percentiles().map(|duration| duration.as_millis()),
+            percentiles(&cycles.acquire).map(|duration| duration.as_millis()),
             [100, 180, 198]
         );
-        assert_eq!(samples.sum(), Duration::from_millis(20_100));
+        let sum = Duration::from_millis(20_100 + 200);
+        assert_eq!(cycles.per_second(), 200.0 / sum.as_secs_f64());
     }
 
     #[test]
     fn percentiles_of_few_samples_or_none() {
-        let mut samples = Samples::default();
-        assert_eq!(samples.percentiles(), [Duration::ZERO; 3]);
-        samples.add(Duration::from_millis(7));
-        assert_eq!(samples.percentiles(), [Duration::from_millis(7); 3]);
+        assert_eq!(percentiles(&[]), [Duration::ZERO; 3]);
+        let only = Duration::from_millis(7);
+        assert_eq!(percentiles(&[only]), [only; 3]);
     }
 }
