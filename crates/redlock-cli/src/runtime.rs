@@ -1,6 +1,5 @@
 //! Runs async code to its end.
 
-use std::future::Future;
 use std::io;
 use std::os::unix::net::UnixStream;
 
