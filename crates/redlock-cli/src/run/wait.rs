@@ -1,10 +1,11 @@
 //! Waits for a signal that ends the program, and for the clean-up of the lease unless one comes
 //! first.
 
+use rustix::process::Signal;
 use tokio::time::Instant;
 
 use super::process::interrupt::Interrupt;
-use super::process::signals::{REPEAT_WINDOW, Signal, Signals};
+use super::process::signals::{REPEAT_WINDOW, Signals, terminates};
 use crate::exit::{Code, Failure};
 
 /// Waits for a signal that ends the program. Ignores the others: they are for the command, which
@@ -12,7 +13,7 @@ use crate::exit::{Code, Failure};
 pub(super) async fn next_termination(signals: &mut Signals) -> Signal {
     loop {
         let signal = signals.recv().await;
-        if signal.terminates {
+        if terminates(signal) {
             return signal;
         }
     }

@@ -8,7 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use nix::sys::signal::{SigSet, SigmaskHow};
-use rustix::process::Signal as RawSignal;
+use rustix::process::Signal;
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 use tokio::signal::unix::{self, SignalKind};
@@ -43,14 +43,6 @@ pub(crate) struct InheritedMask(SigSet);
 #[derive(Clone, Copy)]
 pub(crate) struct IgnoredSignals(u64);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Signal {
-    pub(crate) number: i32,
-    pub(crate) name: &'static str,
-    /// Whether its usual purpose is to end a program.
-    pub(crate) terminates: bool,
-}
-
 impl Signals {
     /// Starts to receive the signals. From here on they do not end the program.
     pub(crate) fn listen() -> io::Result<Self> {
@@ -67,12 +59,7 @@ impl Signals {
 
         // `nohup` ignores SIGHUP, and scripts ignore SIGINT for background jobs. That must hold for
         // the command too.
-        for signal in FORWARDED
-            .into_iter()
-            .filter(|signal| !ignored.contains(signal.number))
-        {
-            signals.add(signal)?;
-        }
+        signals.add(&FORWARDED, ignored)?;
         unblock_received();
         Ok(signals)
     }
@@ -80,13 +67,7 @@ impl Signals {
     /// Starts to receive SIGTSTP (Ctrl-Z) and SIGCONT, to forward them too. Called when the command
     /// starts; until then SIGTSTP stops this program.
     pub(crate) fn listen_for_suspend(&mut self) -> io::Result<()> {
-        let ignored = IgnoredSignals::read();
-        for signal in [SUSPEND, CONTINUE] {
-            if !ignored.contains(signal.number) {
-                self.add(signal)?;
-            }
-        }
-        Ok(())
+        self.add(&[Signal::TSTP, Signal::CONT], IgnoredSignals::read())
     }
 
     /// Waits for the next signal. Skips a stop that is repeated within [`REPEAT_WINDOW`]. Dropping
@@ -94,18 +75,18 @@ impl Signals {
     pub(crate) async fn recv(&mut self) -> Signal {
         loop {
             let signal = self.recv_any().await;
-            if !signal.terminates {
+            if !terminates(signal) {
                 return signal;
             }
-            self.has_stop |= STOPS.iter().any(|stop| stop.as_raw() == signal.number);
+            self.has_stop |= STOPS.contains(&signal);
 
             // Each SIGHUP from a process may ask the command to reload new settings, so none is
             // skipped. When a terminal hangs up, both it and the shell send one, which is one
             // request.
-            let is_reload = signal == HANGUP && !self.is_from_terminal(signal);
+            let is_reload = signal == Signal::HUP && !self.is_from_terminal(signal);
             let now = Instant::now();
             let is_repeated = self.last.is_some_and(|last| {
-                now < last.at + REPEAT_WINDOW && signal.is_repetition_of(last.signal)
+                now < last.at + REPEAT_WINDOW && is_repetition(signal, last.signal)
             });
 
             if is_reload || !is_repeated {
@@ -137,7 +118,7 @@ impl Signals {
     /// for the whole job.
     pub(crate) fn is_from_terminal(&mut self, signal: Signal) -> bool {
         self.read_senders();
-        self.from_terminal & (1 << signal.number) != 0
+        self.from_terminal & (1 << signal.as_raw()) != 0
     }
 
     /// Notes for each new signal whether the terminal or a process has sent it, and remembers the
@@ -160,10 +141,17 @@ impl Signals {
         }
     }
 
-    fn add(&mut self, signal: Signal) -> io::Result<()> {
-        self.streams
-            .push((signal, unix::signal(SignalKind::from_raw(signal.number))?));
-        self.senders.add_signal(signal.number)
+    /// Starts to receive those of `signals` that are not `ignored`.
+    fn add(&mut self, signals: &[Signal], ignored: IgnoredSignals) -> io::Result<()> {
+        for &signal in signals {
+            let number = signal.as_raw();
+            if !ignored.contains(number) {
+                let stream = unix::signal(SignalKind::from_raw(number))?;
+                self.streams.push((signal, stream));
+                self.senders.add_signal(number)?;
+            }
+        }
+        Ok(())
     }
 
     async fn recv_any(&mut self) -> Signal {
@@ -179,16 +167,14 @@ impl Signals {
     }
 }
 
-impl Signal {
-    /// Returns whether this signal, shortly after `last`, is the same request again. GNU `timeout`
-    /// signals its child and then the whole group. `npm` forwards signals that the terminal has
-    /// sent to every process already. A second signal would interrupt the clean-up of the command.
-    ///
-    /// After SIGHUP, which makes many services read their settings again, SIGINT is a request of
-    /// its own.
-    fn is_repetition_of(self, last: Self) -> bool {
-        self == last || (self == INTERRUPT && last == TERMINATE)
-    }
+/// Returns whether `signal`, shortly after `last`, is the same request again. GNU `timeout` signals
+/// its child and then the whole group. `npm` forwards signals that the terminal has sent to every
+/// process already. A second signal would interrupt the clean-up of the command.
+///
+/// After SIGHUP, which makes many services read their settings again, SIGINT is a request of its
+/// own.
+fn is_repetition(signal: Signal, last: Signal) -> bool {
+    signal == last || (signal == Signal::INT && last == Signal::TERM)
 }
 
 impl InheritedMask {
@@ -229,18 +215,17 @@ pub(crate) fn spawn_with_mask(command: &mut Command, mask: &SigSet) -> io::Resul
 
 /// Returns the numbers of the signals that the witness reports.
 pub(crate) fn witnessed_numbers() -> impl Iterator<Item = i32> {
-    FORWARDED
-        .into_iter()
-        .chain([SUSPEND])
-        .map(|signal| signal.number)
+    numbers_with(Signal::TSTP)
 }
 
 /// Returns the numbers of the forwarded signals, and that of SIGCHLD.
 pub(crate) fn received_numbers() -> impl Iterator<Item = i32> {
-    FORWARDED
-        .into_iter()
-        .map(|signal| signal.number)
-        .chain([RawSignal::CHILD.as_raw()])
+    numbers_with(Signal::CHILD)
+}
+
+/// Returns the numbers of the forwarded signals, and that of one further signal.
+fn numbers_with(further: Signal) -> impl Iterator<Item = i32> {
+    FORWARDED.into_iter().chain([further]).map(Signal::as_raw)
 }
 
 /// Unblocks these signals in the calling thread. The program that has started this one may have
@@ -262,63 +247,32 @@ pub(crate) fn name(number: i32) -> String {
 }
 
 /// Returns whether this is a forwarded signal whose usual purpose is to end a program.
-pub(crate) fn terminates(number: i32) -> bool {
-    FORWARDED
-        .iter()
-        .any(|signal| signal.number == number && signal.terminates)
+pub(crate) fn terminates(signal: Signal) -> bool {
+    signal == Signal::HUP || STOPS.contains(&signal)
 }
 
 /// Returns whether this is a forwarded signal that ends a process without a handler for it, such as
 /// a shell.
-pub(crate) fn ends_by_default(number: i32) -> bool {
-    number != WINDOW_CHANGE.number && FORWARDED.iter().any(|signal| signal.number == number)
+pub(crate) fn ends_by_default(signal: Signal) -> bool {
+    signal != Signal::WINCH && FORWARDED.contains(&signal)
 }
 
 /// The signals that tell the work to stop. After any other one, a service may work on.
-pub(crate) const STOPS: [RawSignal; 3] = [RawSignal::TERM, RawSignal::INT, RawSignal::QUIT];
+pub(crate) const STOPS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
 
 /// A signal that follows another within this time is taken for a repetition. A person who presses
 /// Ctrl-C twice takes longer.
 pub(crate) const REPEAT_WINDOW: Duration = Duration::from_millis(500);
 
-const fn signal(kind: SignalKind, name: &'static str, terminates: bool) -> Signal {
-    Signal {
-        number: kind.as_raw_value(),
-        name,
-        terminates,
-    }
-}
-
 /// The forwarded signals. If several are pending, the first in this list is handled first: SIGINT,
 /// because a person waits for its effect.
 const FORWARDED: [Signal; 7] = [
-    INTERRUPT,
-    TERMINATE,
-    HANGUP,
-    signal(SignalKind::quit(), "SIGQUIT", true),
-    signal(SignalKind::user_defined1(), "SIGUSR1", false),
-    signal(SignalKind::user_defined2(), "SIGUSR2", false),
-    WINDOW_CHANGE,
+    Signal::INT,
+    Signal::TERM,
+    Signal::HUP,
+    Signal::QUIT,
+    Signal::USR1,
+    Signal::USR2,
+    // `docker stop` sends it to images of Apache, which end their requests then.
+    Signal::WINCH,
 ];
-
-pub(crate) const INTERRUPT: Signal = signal(SignalKind::interrupt(), "SIGINT", true);
-
-const TERMINATE: Signal = signal(SignalKind::terminate(), "SIGTERM", true);
-
-const HANGUP: Signal = signal(SignalKind::hangup(), "SIGHUP", true);
-
-/// `docker stop` sends it to images of Apache, which end their requests then.
-const WINDOW_CHANGE: Signal = signal(SignalKind::window_change(), "SIGWINCH", false);
-
-/// The signal that Ctrl-Z sends.
-const SUSPEND: Signal = signal(
-    SignalKind::from_raw(RawSignal::TSTP.as_raw()),
-    "SIGTSTP",
-    false,
-);
-
-const CONTINUE: Signal = signal(
-    SignalKind::from_raw(RawSignal::CONT.as_raw()),
-    "SIGCONT",
-    false,
-);

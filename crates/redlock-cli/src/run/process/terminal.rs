@@ -28,9 +28,7 @@ impl Terminal {
 
         // `give_to` is also called from the background. There the system would stop this program by
         // SIGTTOU. Threads and processes that start later inherit the blocked signal.
-        let mut background = SigSet::empty();
-        background.add(Signal::SIGTTOU);
-        background.thread_block().ok()?;
+        SigSet::from(Signal::SIGTTOU).thread_block().ok()?;
         Some(Self { tty })
     }
 

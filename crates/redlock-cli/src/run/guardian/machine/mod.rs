@@ -375,8 +375,8 @@ impl Machine {
         // A signal from another program stops the job too, so what the command leaves must end.
         // `ends_by_default` holds only for signals that we forward, so not for SIGSEGV or SIGKILL.
         if let Status::Killed(number) = status
-            && ends_by_default(number)
             && let Some(signal) = Signal::from_named_raw(number)
+            && ends_by_default(signal)
         {
             let scope = self.scope_of_stop();
             self.sender
@@ -447,7 +447,7 @@ impl Machine {
     /// Sends a signal. With `is_reported`, `redlock run` is told of it, and prints that with
     /// `--verbose`.
     fn send(&mut self, mut delivery: Delivery, is_reported: bool, now: Duration) {
-        if ends_by_default(delivery.signal().as_raw()) {
+        if ends_by_default(delivery.signal()) {
             self.schedule.restart(now);
             if self.spares_clean_up() {
                 delivery = delivery.without_clean_up(&self.work, now);
@@ -622,14 +622,14 @@ impl Machine {
 
 impl Step {
     fn may_stop(&self) -> bool {
-        matches!(self, Self::Send(signal, _) if ends_by_default(signal.as_raw()))
+        matches!(self, Self::Send(signal, _) if ends_by_default(*signal))
     }
 }
 
 /// Returns where a signal for the whole job goes. One such as SIGUSR1 has a meaning that only the
 /// command knows, and could kill the programs in other groups.
 fn scope_of_broadcast(signal: Signal) -> Scope {
-    if terminates(signal.as_raw()) {
+    if terminates(signal) {
         Scope::All
     } else {
         Scope::Group

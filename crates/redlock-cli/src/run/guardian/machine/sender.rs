@@ -62,7 +62,7 @@ impl Sender {
         let sent = Some(Sent { delivery, at: now });
         if signal == Signal::KILL || STOPS.contains(&signal) {
             self.stop = sent;
-        } else if !ends_by_default(signal.as_raw()) {
+        } else if !ends_by_default(signal) {
             self.other = sent;
         } else if work.has_command() || self.is_stopping() {
             // Even after the end of the command, it does not replace a stop, whose signal new

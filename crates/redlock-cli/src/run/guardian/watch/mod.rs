@@ -166,7 +166,7 @@ impl Watch {
     fn send(&self, signal: Signal, targets: &[Target]) -> bool {
         // Opening a named pipe can block on a file server, and nothing may delay SIGKILL.
         let may_block = !self.machine.plans_kill();
-        let may_end_producer = signals::ends_by_default(signal.as_raw());
+        let may_end_producer = signals::ends_by_default(signal);
         let _open_pipes = (may_block && may_end_producer).then(|| OpenPipes::of(targets));
 
         self.system.send(signal, targets)

@@ -177,7 +177,7 @@ impl Router {
         let shell = parent.process;
 
         // Only the script knows what SIGUSR1 means. It would kill a program in a group of its own.
-        if !terminates(self.signal.as_raw()) && child.group != shell.group {
+        if !terminates(self.signal) && child.group != shell.group {
             return None;
         }
 
@@ -210,8 +210,8 @@ impl Router {
         // In `pg_dump > >(upload)`, the shell makes `upload` a child of `pg_dump`, which does not
         // know of it. As an orphan, it would see the end of its input before it gets the signal.
         let survives_signal = program.handles(self.signal) || program.ignores(self.signal);
-        let ends_program = STOPS.contains(&self.signal)
-            || (ends_by_default(self.signal.as_raw()) && !survives_signal);
+        let ends_program =
+            STOPS.contains(&self.signal) || (ends_by_default(self.signal) && !survives_signal);
         let loses_input = ends_program && child.reads == Some(Stream::Data);
 
         match parent.route {
@@ -236,7 +236,7 @@ impl Router {
         let is_inner_guardian = parent.process.name == GUARDIAN_NAME;
         let is_inner_script = parent.route == Route::InnerGuardian && parent.process.is_shell;
 
-        if (is_inner_guardian || is_inner_script) && terminates(self.signal.as_raw()) {
+        if (is_inner_guardian || is_inner_script) && terminates(self.signal) {
             Route::InnerGuardian
         } else {
             Route::Direct
