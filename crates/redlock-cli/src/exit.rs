@@ -1,5 +1,6 @@
 //! Exit codes, and the errors that lead to them.
 
+use std::io;
 use std::process::ExitCode;
 
 use redlock_tokio::{ConfigError, Error, NotAcquired, NotAcquiredReason, Outcome};
@@ -88,6 +89,17 @@ impl Failure {
     /// Creates the error for a failed call to the operating system.
     pub(crate) fn internal(what: &str, error: impl std::fmt::Display) -> Self {
         Self::new(Code::INTERNAL, format!("{what}: {error}"))
+    }
+
+    /// Creates the error for a system call that has failed before the command was executed.
+    pub(crate) fn not_started(error: io::Error) -> Self {
+        let message = format!("the command could not be started: {error}");
+        Self::new(Code::NOT_EXECUTABLE, message)
+    }
+
+    /// Creates the error for a system call that has failed while the command runs.
+    pub(crate) fn cannot_wait(error: io::Error) -> Self {
+        Self::internal("cannot wait for the command", error)
     }
 }
 

@@ -26,6 +26,7 @@ use crate::run::work::delivery::Delivery;
 use crate::run::work::system::System;
 use crate::run::work::table::Detail;
 use crate::run::work::{Scope, Work};
+use crate::{nodes, parent_leases};
 
 /// The running guardian. If this is dropped, the guardian stops the work.
 pub(crate) struct Guardian {
@@ -45,7 +46,7 @@ pub(crate) enum Event {
 }
 
 impl Guardian {
-    /// Starts the guardian, which starts the command. `prepare` sets the environment of both.
+    /// Starts the guardian, which starts the command. Both get the variables of the lease.
     /// `foreground` moves the command into the foreground of the terminal. `mask` has the signals
     /// that were blocked when this program was started.
     pub(crate) fn start(
@@ -54,7 +55,6 @@ impl Guardian {
         lease: &Lease,
         foreground: bool,
         mask: &InheritedMask,
-        prepare: impl FnOnce(&mut Command),
     ) -> io::Result<Self> {
         // Before the process starts, so that no SIGCHLD is missed.
         let sigchld = unix::signal(SignalKind::child())?;
@@ -82,7 +82,7 @@ impl Guardian {
         let mut command = settings.command(&args.command)?;
         // The guardian receives both pipes and the real standard input through a socket.
         command.stdin(pipes::send(their_orders, their_reports)?);
-        prepare(&mut command);
+        set_environment(lease, &mut command);
 
         // If the guardian is killed, its children become ours, so that we can find and kill them.
         adopt_orphans();
@@ -215,11 +215,24 @@ fn policy(args: &RunArgs, margins: Margins) -> Policy {
     }
 }
 
+fn set_environment(lease: &Lease, command: &mut Command) {
+    command.env("REDLOCK_RESOURCE", lease.resources().join("\n"));
+    parent_leases::set_environment(lease.token().to_hex().as_str(), command);
+    match lease.fencing_token() {
+        Some(token) => command.env(FENCING_TOKEN, token.to_string()),
+        // A token that redlock itself inherited belongs to another lease.
+        None => command.env_remove(FENCING_TOKEN),
+    };
+    nodes::remove_passwords(command);
+}
+
 fn valid_until(lease: &Lease) -> Order {
     // In this order, a pause between the two readings makes the time earlier, and not later.
     let now = clock::now();
     Order::ValidUntil(now.saturating_add(lease.valid_for()))
 }
+
+const FENCING_TOKEN: &str = "REDLOCK_FENCING_TOKEN";
 
 /// Time between two checks for processes that were killed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);

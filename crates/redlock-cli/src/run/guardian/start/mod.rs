@@ -103,13 +103,8 @@ pub(crate) fn run(mut args: impl Iterator<Item = OsString>) -> Code {
     };
 
     let result = match start(settings, &args.collect::<Vec<_>>()) {
-        Ok(watch) => watch
-            .run()
-            .map_err(|error| Failure::internal("cannot wait for the command", error)),
-        Err(error) => Err(Failure::new(
-            Code::NOT_EXECUTABLE,
-            format!("the command could not be started: {error}"),
-        )),
+        Ok(watch) => watch.run().map_err(Failure::cannot_wait),
+        Err(error) => Err(Failure::not_started(error)),
     };
     result.map_or_else(Failure::report, |()| Code::OK)
 }
