@@ -51,6 +51,7 @@ pub(crate) enum Target {
 }
 
 /// The work of one command, as the last table has shown it.
+#[derive(Default)]
 pub(super) struct Work {
     /// The id of the command. `None` when it has been waited for, because another process may then
     /// get that id.
@@ -79,19 +80,11 @@ pub(super) struct Work {
 }
 
 impl Work {
-    pub(super) const fn new(command: i32) -> Self {
+    pub(super) fn new(command: i32) -> Self {
         Self {
             command: Some(command),
             group: command,
-            group_state: GroupState::Exists,
-            root: 0,
-            members: Vec::new(),
-            positions: BTreeMap::new(),
-            daemons: Vec::new(),
-            has_new_daemons: false,
-            own_ids: BTreeSet::new(),
-            has_unknown_ids: false,
-            signalled: BTreeSet::new(),
+            ..Self::default()
         }
     }
 
