@@ -12,14 +12,16 @@
 //! reads them, and `docs/reference/driving-the-core.md` explains each step of a driver.
 
 use std::error::Error;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
+use std::sync::LazyLock;
+use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread;
 use std::time::Duration;
 
 use redis::{Client, Cmd, Connection, RedisError, Value};
+use redlock_core::script::{COMPARE_AND_DELETE, COMPARE_AND_PEXPIRE, FENCED_ACQUIRE};
 use redlock_core::{
     Cause, CauseKind, Command, CommandId, Config, Event, Fault, Instant, Intent, LeaseMachine,
-    LeaseSpec, Output, Patience, Reply, ServerError, Token, Ttl, script,
+    LeaseSpec, Output, Patience, Reply, ServerError, Token,
 };
 
 type Outcome = Result<Reply, Fault>;
@@ -36,167 +38,121 @@ fn main() -> Result<(), Box<dyn Error>> {
     if urls.is_empty() {
         urls.extend((6381..=6383).map(|port| format!("redis://127.0.0.1:{port}")));
     }
-    let mut lease = Blocking::new("lock:example", &urls)?;
-    let result = lease.work();
-    // Delete all keys, also after an error. Requests end before the last node has replied, so wait for it here.
-    lease.machine.abandon(lease.now());
-    while !lease.machine.is_settled() {
-        lease.step()?;
+
+    let (report, replies) = mpsc::sync_channel(QUEUE * urls.len());
+    let mut names = Vec::new();
+    let mut nodes = Vec::new();
+    for url in urls {
+        let client = Client::open(url)?;
+        // The name is the address and not the URL, because reports must not contain passwords.
+        names.push(client.get_connection_info().addr().to_string().into());
+
+        let (commands, inbox) = mpsc::sync_channel(QUEUE);
+        let report = report.clone();
+        thread::spawn(move || serve(&client, &inbox, &report));
+        nodes.push(commands);
+    }
+
+    let config = Config::builder().ttl(Duration::from_secs(5)).build()?;
+    let patience = Patience::Attempts(config.attempts().get());
+    let spec = LeaseSpec::new("lock:example", names, config)?;
+
+    let mut random_bytes = [0; Token::LEN];
+    getrandom::fill(&mut random_bytes)?;
+    let jitter_seed = std::process::id().into();
+    let mut machine = LeaseMachine::new(spec, Token::from_bytes(random_bytes), jitter_seed);
+
+    machine.acquire(now(), patience)?;
+    drive(machine, &nodes, &replies)
+}
+
+/// Takes the outputs of the machine and carries them out. This is all that a driver does.
+fn drive(
+    mut machine: LeaseMachine,
+    nodes: &[SyncSender<Command>],
+    replies: &Receiver<Answered>,
+) -> Result<(), Box<dyn Error>> {
+    let mut result = Ok(());
+
+    // A request ends before the last node has replied. The machine is settled only after that reply.
+    while !machine.is_settled() {
+        match machine.poll_output() {
+            Output::Send(command) => {
+                let Command { id, node, .. } = command;
+                print(&format!("{id} to {node}: {}", command.intent.name()));
+                if nodes[node.index()].try_send(command).is_err() {
+                    let full = Fault::NotExecuted(Cause::new(CauseKind::Overloaded));
+                    machine.handle_reply(now(), id, Err(full));
+                }
+            }
+
+            Output::Wait(timer) => {
+                let limit = timer.map_or(Duration::MAX, |due| due.saturating_since(now()));
+                if let Ok((id, outcome)) = replies.recv_timeout(limit) {
+                    print(&format!("{id} answered {outcome:?}"));
+                    machine.handle_reply(now(), id, outcome);
+                } else {
+                    machine.handle_timeout(now());
+                }
+            }
+
+            Output::Event(event) => {
+                print(&format!("{event:?}"));
+                if let Err(error) = work(&mut machine, event) {
+                    // Delete all keys, also after an error.
+                    machine.abandon(now());
+                    result = Err(error);
+                }
+            }
+        }
     }
     result
 }
 
-/// A lease, and the threads that send its commands.
-struct Blocking {
-    machine: LeaseMachine,
-    start: std::time::Instant,
-    nodes: Vec<SyncSender<Command>>,
-    replies: Receiver<Answered>,
+/// Makes the next request when an event ends the last one: an extension after the acquire, and then the release.
+fn work(machine: &mut LeaseMachine, event: Event) -> Result<(), Box<dyn Error>> {
+    match event {
+        Event::Acquired { .. } => machine.extend(now(), Duration::from_secs(10))?,
+        Event::AcquireFailed(error) => return Err(error.into()),
+        Event::Extended { .. } | Event::ExtendFailed(_) => machine.release(now())?,
+        _ => {}
+    }
+    Ok(())
 }
 
-impl Blocking {
-    fn new(resource: &str, urls: &[String]) -> Result<Self, Box<dyn Error>> {
-        let clients: Vec<_> = urls
-            .iter()
-            .map(|url| Client::open(&**url))
-            .collect::<Result<_, _>>()?;
-        // The name is the address and not the URL, because reports must not contain passwords.
-        let name = |client: &Client| client.get_connection_info().addr().to_string().into();
-        let names: Vec<_> = clients.iter().map(name).collect();
-        let config = Config::builder().ttl(Duration::from_secs(5)).build()?;
-        let (mut base, seed) = ([0; Token::LEN], std::process::id());
-        getrandom::fill(&mut base)?;
-        let spec = LeaseSpec::new(resource, names, config)?;
-        let machine = LeaseMachine::new(spec, Token::from_bytes(base), seed.into());
+/// Returns the time since the machine's epoch, which is the first call of this function.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "this is the only place that reads the system clock"
+)]
+fn now() -> Instant {
+    static EPOCH: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
+    Instant::from_epoch(EPOCH.elapsed())
+}
 
-        #[allow(
-            clippy::disallowed_methods,
-            reason = "this is the only place that reads the system clock"
-        )]
-        let start = std::time::Instant::now();
-        let (report, replies) = mpsc::sync_channel(QUEUE * clients.len());
-        let node = |client: Client| {
-            let (commands, inbox) = mpsc::sync_channel(QUEUE);
-            let report = report.clone();
-            thread::spawn(move || serve(&client, start, &inbox, &report));
-            commands
-        };
-        Ok(Self {
-            machine,
-            start,
-            nodes: clients.into_iter().map(node).collect(),
-            replies,
-        })
-    }
-
-    /// Makes three requests, and waits for an event that ends each of them. Other events are only printed.
-    fn work(&mut self) -> Result<(), Box<dyn Error>> {
-        let patience = Patience::Attempts(self.machine.spec().config().attempts().get());
-        self.machine.acquire(self.now(), patience)?;
-        let end =
-            self.run(|event| matches!(event, Event::Acquired { .. } | Event::AcquireFailed(_)))?;
-        if let Event::AcquireFailed(error) = end {
-            return Err(error.into());
-        }
-        self.machine.extend(self.now(), Duration::from_secs(10))?;
-        self.run(|event| matches!(event, Event::Extended { .. } | Event::ExtendFailed(_)))?;
-        self.machine.release(self.now())?;
-        self.run(|event| matches!(event, Event::Released(_) | Event::ReleaseFailed(_)))
-            .map(drop)
-    }
-
-    /// Drives the machine until an event satisfies `ends`, and returns that event.
-    fn run(&mut self, ends: impl Fn(&Event) -> bool) -> Result<Event, Box<dyn Error>> {
-        loop {
-            match self.step()? {
-                Some(event) if ends(&event) => return Ok(event),
-                Some(_) | None => {}
-            }
-        }
-    }
-
-    /// Takes one output of the machine and carries it out. This is all that a driver does.
-    fn step(&mut self) -> Result<Option<Event>, Box<dyn Error>> {
-        match self.machine.poll_output() {
-            Output::Send(command) => self.send(command),
-            Output::Wait(until) => self.wait(until)?,
-            Output::Event(event) => {
-                self.print(&format!("{event:?}"));
-                return Ok(Some(event));
-            }
-        }
-        Ok(None)
-    }
-
-    fn send(&mut self, command: Command) {
-        let id = command.id;
-        self.print(&format!(
-            "{id} to {}: {}",
-            command.node,
-            command.intent.name()
-        ));
-        if self.nodes[command.node.index()].try_send(command).is_err() {
-            let full = Fault::NotExecuted(Cause::new(CauseKind::Overloaded));
-            self.machine.handle_reply(self.now(), id, Err(full));
-        }
-    }
-
-    fn wait(&mut self, until: Option<Instant>) -> Result<(), Box<dyn Error>> {
-        let until = until.unwrap_or(Instant::from_epoch(Duration::MAX));
-        match self
-            .replies
-            .recv_timeout(until.saturating_since(self.now()))
-        {
-            Ok((id, outcome)) => {
-                self.print(&format!("{id} answered {outcome:?}"));
-                self.machine.handle_reply(self.now(), id, outcome);
-            }
-            Err(RecvTimeoutError::Timeout) => self.machine.handle_timeout(self.now()),
-            Err(RecvTimeoutError::Disconnected) => return Err("all node threads are gone".into()),
-        }
-        Ok(())
-    }
-
-    /// Returns the time since the machine's epoch, which is the start of the program.
-    fn now(&self) -> Instant {
-        Instant::from_epoch(self.start.elapsed())
-    }
-
-    fn print(&self, what: &str) {
-        println!("{:>12.3?} {what}", self.start.elapsed());
-    }
+fn print(what: &str) {
+    println!("{:>12.3?} {what}", now().since_epoch());
 }
 
 /// Runs the thread of one node, which sends one command after the other.
-fn serve(
-    client: &Client,
-    start: std::time::Instant,
-    inbox: &Receiver<Command>,
-    report: &SyncSender<Answered>,
-) {
+fn serve(client: &Client, inbox: &Receiver<Command>, report: &SyncSender<Answered>) {
     let mut connection = None;
     for command in inbox {
-        let limit = command
-            .deadline
-            .since_epoch()
-            .saturating_sub(start.elapsed())
-            .max(MIN_TIMEOUT);
-        let result = call(client, &mut connection, &command, limit);
+        let result = call(client, &mut connection, &command);
         // After a timeout the reply may still come, and must not be taken for that of the next command.
         connection = connection.filter(|_| result.is_ok());
-        let Ok(()) = report.send((command.id, result)) else {
+
+        if report.send((command.id, result)).is_err() {
             return;
-        };
+        }
     }
 }
 
-fn call(
-    client: &Client,
-    open: &mut Option<Connection>,
-    command: &Command,
-    limit: Duration,
-) -> Outcome {
+/// Sends a command on the `open` connection or on a new one, and waits for its reply.
+fn call(client: &Client, open: &mut Option<Connection>, command: &Command) -> Outcome {
+    let limit = command.deadline.saturating_since(now()).max(MIN_TIMEOUT);
     let cause = |kind, error: RedisError| Cause::with_detail(kind, error.to_string());
+
     // An error before the command is sent means that it was not executed.
     let unsent = |error| Fault::NotExecuted(cause(CauseKind::Unreachable, error));
     let connection = match open {
@@ -205,46 +161,43 @@ fn call(
     };
     connection.set_read_timeout(Some(limit)).map_err(unsent)?;
     connection.set_write_timeout(Some(limit)).map_err(unsent)?;
-    request(command)
-        .query(connection)
-        .map(reply)
-        .or_else(|error: RedisError| match error.code() {
-            Some(code) => Ok(Reply::Error(ServerError::new(
-                code,
-                error.detail().unwrap_or_default(),
-            ))),
+
+    match request(command).query(connection) {
+        Ok(value) => Ok(reply(value)),
+        Err(error) => match error.code() {
+            Some(code) => {
+                let message = error.detail().unwrap_or_default();
+                Ok(Reply::Error(ServerError::new(code, message)))
+            }
             None if error.is_timeout() => Err(Fault::Unknown(Cause::new(CauseKind::Timeout))),
             None => Err(Fault::Unknown(cause(CauseKind::Disconnected, error))),
-        })
+        },
+    }
 }
 
+/// Returns the Redis command for `command`.
 fn request(command: &Command) -> Cmd {
-    let (key, token) = (&*command.key, command.intent.token().to_hex());
-    let eval = |text: &str, keys: &[&str], ttl: Option<&Ttl>| {
-        let mut request = redis::cmd("EVAL")
-            .arg(text)
-            .arg(keys.len())
-            .arg(keys)
-            .arg(token.as_bytes())
-            .take();
-        request.arg(ttl.map(|ttl| ttl.as_millis())).take()
-    };
+    let key = &*command.key;
+    let token = command.intent.token().to_hex();
+    let token = token.as_str();
+
+    let mut request = Cmd::new();
     match &command.intent {
-        Intent::SetNxPx { ttl, .. } => redis::cmd("SET")
-            .arg(key)
-            .arg(token.as_bytes())
-            .arg("NX")
-            .arg("PX")
-            .arg(ttl.as_millis())
-            .take(),
-        Intent::FencedAcquire { fence, ttl, .. } => {
-            eval(script::FENCED_ACQUIRE, &[key, fence], Some(ttl))
+        Intent::SetNxPx { ttl, .. } => {
+            request.arg(("SET", key, token, "NX", "PX", ttl.as_millis()));
         }
-        Intent::CompareAndDelete { .. } => eval(script::COMPARE_AND_DELETE, &[key], None),
+        Intent::FencedAcquire { fence, ttl, .. } => {
+            let keys = (key, &**fence);
+            request.arg(("EVAL", FENCED_ACQUIRE, 2, keys, token, ttl.as_millis()));
+        }
         Intent::CompareAndPexpire { ttl, .. } => {
-            eval(script::COMPARE_AND_PEXPIRE, &[key], Some(ttl))
+            request.arg(("EVAL", COMPARE_AND_PEXPIRE, 1, key, token, ttl.as_millis()));
+        }
+        Intent::CompareAndDelete { .. } => {
+            request.arg(("EVAL", COMPARE_AND_DELETE, 1, key, token));
         }
     }
+    request
 }
 
 fn reply(value: Value) -> Reply {
