@@ -33,7 +33,7 @@ impl NodeStore {
 
     pub(crate) fn name(&self) -> &str {
         match self {
-            Self::Redis(redis) => redis.name(),
+            Self::Redis(redis) => redis.node.name(),
             #[cfg(feature = "etcd")]
             Self::Etcd(etcd) => &etcd.name,
         }

@@ -11,12 +11,11 @@ use redlock_tokio::{Address, Cause, CauseKind, IntoNode as _, Node, Tokio};
 use tokio::time::{sleep, timeout};
 
 use super::key::{Expiry, Key, Value};
-use super::writes;
 use crate::exit::Failure;
 
 #[derive(Clone)]
 pub(crate) struct RedisStore {
-    node: Node,
+    pub(super) node: Node,
     /// How long to wait for each reply.
     pub(super) timeout: Duration,
     /// The connection of the last read, if that succeeded.
@@ -34,10 +33,6 @@ impl RedisStore {
             connection: None,
             has_failed_info: false,
         })
-    }
-
-    pub(super) fn name(&self) -> &str {
-        self.node.name()
     }
 
     /// Sends a command on a new connection to the server that has `key`. Returns the reply and the
@@ -160,17 +155,12 @@ impl RedisStore {
         }
     }
 
-    /// Raises a fencing counter that is smaller than `number` or missing, and returns its value.
-    pub(crate) async fn raise_counter(&self, key: &str, number: u64) -> Result<Vec<u8>, Cause> {
-        writes::raise_counter(&self.node, key, number, self.timeout).await
-    }
-
     /// Deletes the key if it has this value, and returns whether it had.
     pub(super) async fn delete(&self, resource: &str, value: &[u8]) -> Result<bool, Cause> {
         // In a planned failover, the old primary accepts a plain delete that the new one never
-        // gets. `writes::delete` succeeds only if the delete is not lost in that way.
+        // gets. `delete_durably` succeeds only if the delete is not lost in that way.
         if self.node.has_sentinels() {
-            match writes::delete(&self.node, resource, value, self.timeout).await {
+            match self.delete_durably(resource, value).await {
                 // The server refuses scripts. The plain delete below also tries other commands.
                 Err(cause) if is_not_executed(&cause) => {}
                 result => return result,
