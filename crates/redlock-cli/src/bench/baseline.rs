@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use redis::{Cmd, Script, Value};
+use redis::{Cmd, RedisResult, Script, Value};
 use redlock_core::script::COMPARE_AND_DELETE;
 use redlock_driver::AnyConnection;
 use tokio::time::Instant;
@@ -54,19 +54,10 @@ impl Baseline {
         }
 
         let mut acquire = redis::cmd("SET");
-        acquire
-            .arg(key)
-            .arg(TOKEN)
-            .arg("NX")
-            .arg("PX")
-            .arg(millis(ttl));
+        acquire.arg((key, TOKEN, "NX", "PX", millis(ttl)));
 
         let mut release = redis::cmd("EVALSHA");
-        release
-            .arg(Script::new(COMPARE_AND_DELETE).get_hash())
-            .arg(1)
-            .arg(key)
-            .arg(TOKEN);
+        release.arg((Script::new(COMPARE_AND_DELETE).get_hash(), 1, key, TOKEN));
 
         Ok(Self {
             nodes,
@@ -98,19 +89,12 @@ impl Baseline {
     /// Sends the command to all nodes, waits until a quorum has replied with `expected`, and
     /// returns the replies that are still pending.
     async fn until_quorum<'a>(
-        &self,
+        &'a self,
         command: &'a Cmd,
         expected: &Value,
-    ) -> Result<FuturesUnordered<impl Future<Output = redis::RedisResult<Value>> + use<'a>>, Failure>
-    {
-        let mut replies: FuturesUnordered<_> = self
-            .nodes
-            .iter()
-            .map(|connection| {
-                let connection = connection.clone();
-                async move { connection.query::<Value>(command).await }
-            })
-            .collect();
+    ) -> Result<FuturesUnordered<impl Future<Output = RedisResult<Value>> + use<'a>>, Failure> {
+        let queries = self.nodes.iter().map(|node| node.query::<Value>(command));
+        let mut replies: FuturesUnordered<_> = queries.collect();
 
         let mut agreed = 0;
         let mut reason = String::new();

@@ -234,11 +234,7 @@ impl RedisStore {
         let mut cursor = "0".to_owned();
         loop {
             let mut scan = cmd("SCAN");
-            scan.arg(&cursor)
-                .arg("MATCH")
-                .arg(&pattern)
-                .arg("COUNT")
-                .arg(SCAN_COUNT);
+            scan.arg((&cursor, "MATCH", &pattern, "COUNT", SCAN_COUNT));
             let (next, names): (String, Vec<Vec<u8>>) =
                 within(self.timeout, connection.query(&scan).map_err(cause)).await?;
 
