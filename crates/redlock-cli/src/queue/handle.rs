@@ -16,7 +16,7 @@ use crate::args::QueueArgs;
 use crate::exit::{Code, Failure};
 use crate::nodes::Target;
 use crate::output::stdout::write;
-use crate::store::{NodeReply, Store};
+use crate::store::{NodeReply, NodeStore, Store};
 
 /// A queue, with what its messages need.
 pub(super) struct Queue<'a> {
@@ -94,13 +94,17 @@ impl<'a> Queue<'a> {
 
         match (error, self.store.nodes.first()) {
             (Error::Server(fault), Some(node)) => {
-                let cause = without_name(fault.cause(), node.name());
-                let reply = NodeReply::<()>::new(node, Err(cause));
-                self.store.failure(outcome, &[reply])
+                self.node_failure(outcome, node, without_name(fault.cause(), node.name()))
             }
             // A queue always has one node, so this is an error that has not come from the server.
             (error, _) => Failure::internal(outcome, error),
         }
+    }
+
+    /// Creates the error for a node that has failed.
+    pub(super) fn node_failure(&self, outcome: &str, node: &NodeStore, cause: Cause) -> Failure {
+        let reply = NodeReply::<()>::new(node, Err(cause));
+        self.store.failure(outcome, &[reply])
     }
 }
 

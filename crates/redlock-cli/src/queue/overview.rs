@@ -11,7 +11,6 @@ use crate::args::QueueArgs;
 use crate::exit::Failure;
 use crate::output::stderr::note;
 use crate::output::table::table;
-use crate::store::NodeReply;
 
 /// The queues that were read.
 #[derive(Default)]
@@ -20,8 +19,6 @@ struct Overview<'a> {
     queues: Vec<(&'a str, Summary)>,
     /// How many queues the user may not read.
     forbidden: usize,
-    /// Why the other queues were not read.
-    failure: Option<Failure>,
 }
 
 /// Prints the counts of all queues. After a failure, prints those that were read, and then fails.
@@ -31,12 +28,10 @@ pub(super) async fn print(args: &QueueArgs) -> Result<(), Failure> {
     let any = Queue::new("any", args)?;
     let mut names = BTreeSet::new();
     let scanned = find_names(&any, &mut names).await;
-    let Overview {
-        queues,
-        forbidden,
-        failure,
-    } = read_queues(&any, &names).await;
-    let failure = scanned.err().or(failure);
+    let mut overview = Overview::default();
+    let read = read_queues(&any, &names, &mut overview).await;
+    let result = scanned.and(read);
+    let Overview { queues, forbidden } = overview;
 
     if args.json {
         let lines = queues.iter().map(|(name, summary)| summary.json(name));
@@ -45,7 +40,7 @@ pub(super) async fn print(args: &QueueArgs) -> Result<(), Failure> {
         let mut rows = vec![Summary::HEADER.map(str::to_owned)];
         rows.extend(queues.iter().map(|(name, summary)| summary.row(name)));
         handle::print(&table(&rows))?;
-    } else if failure.is_none() && forbidden == 0 {
+    } else if result.is_ok() && forbidden == 0 {
         note("no queue was found");
     }
 
@@ -64,21 +59,21 @@ pub(super) async fn print(args: &QueueArgs) -> Result<(), Failure> {
             "queues that the user may not read are left out: {forbidden}"
         ));
     }
-
-    match failure {
-        Some(failure) => Err(failure),
-        None => Ok(()),
-    }
+    result
 }
 
-/// Reads the queues that a scan has found, in the order of their names, until the node fails.
-async fn read_queues<'a>(any: &Queue<'_>, names: &'a BTreeSet<String>) -> Overview<'a> {
+/// Adds the queues that a scan has found to `overview`, in the order of their names, until the node
+/// fails.
+async fn read_queues<'a>(
+    any: &Queue<'_>,
+    names: &'a BTreeSet<String>,
+    overview: &mut Overview<'a>,
+) -> Result<(), Failure> {
     let read = async |name: &str| summary(&any.claims.with_name(name)?).await;
     let mut summaries = stream::iter(names)
         .map(async |name| (name, read(name).await))
         .buffered(AT_ONCE);
 
-    let mut overview = Overview::default();
     while let Some((name, summary)) = summaries.next().await {
         match summary {
             Ok(Some(summary)) => overview.queues.push((name, summary)),
@@ -86,21 +81,18 @@ async fn read_queues<'a>(any: &Queue<'_>, names: &'a BTreeSet<String>) -> Overvi
             Ok(None) | Err(Error::InvalidName { .. }) => {}
             Err(error) if is_of_another_type(&error) => {}
             Err(error) if is_forbidden(&error) => overview.forbidden += 1,
-            Err(error) => {
-                overview.failure = Some(any.failure(INCOMPLETE, error));
-                break;
-            }
+            Err(error) => return Err(any.failure(INCOMPLETE, error)),
         }
     }
-    overview
+    Ok(())
 }
 
 /// Scans the node for keys whose names are like those of a queue, and adds these queues to `names`.
 /// Fails if the search is not complete.
 async fn find_names(any: &Queue<'_>, names: &mut BTreeSet<String>) -> Result<(), Failure> {
-    let mut replies = Vec::new();
     let no_prefix = "";
 
+    // A queue has one node.
     for node in &any.store.nodes {
         let found = async |_: &_, keys: &[&str]| {
             let queues = keys.iter().filter_map(|key| name_of(key));
@@ -112,11 +104,7 @@ async fn find_names(any: &Queue<'_>, names: &mut BTreeSet<String>) -> Result<(),
             Ok(redis) => redis.scan_names(no_prefix, PATTERN, found).await,
             Err(cause) => Err(cause),
         };
-        replies.push(NodeReply::new(node, reply));
-    }
-
-    if replies.iter().any(|node| node.reply.is_err()) {
-        return Err(any.store.failure(INCOMPLETE, &replies));
+        reply.map_err(|cause| any.node_failure(INCOMPLETE, node, cause))?;
     }
     Ok(())
 }
