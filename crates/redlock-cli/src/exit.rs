@@ -3,7 +3,7 @@
 use std::io;
 use std::process::ExitCode;
 
-use redlock_tokio::{ConfigError, Error, NotAcquired, NotAcquiredReason, Outcome};
+use redlock_tokio::{ConfigError, Error, NotAcquired, NotAcquiredReason, Obstacle, Outcome};
 
 use crate::output::stderr::note;
 
@@ -175,8 +175,8 @@ pub(crate) fn not_acquired_code(failure: &NotAcquired) -> Code {
         return Code::UNREACHABLE;
     }
 
-    // Refusals and failures may be mixed. `Outcome::No` is a node that has the key of another
-    // client. That client is the cause only if enough nodes were reachable for a quorum.
+    // Refusals and failures may be mixed. A node refuses if it has the key of another client.
+    // That client is the cause only if enough nodes were reachable for a quorum.
     let quorum = &failure.quorum;
     let failed = |outcome: &Outcome| matches!(outcome, Outcome::Fault(_) | Outcome::Silent { .. });
     let reachable = quorum
@@ -184,10 +184,7 @@ pub(crate) fn not_acquired_code(failure: &NotAcquired) -> Code {
         .iter()
         .filter(|report| !failed(&report.outcome))
         .count();
-    let refused = quorum
-        .nodes
-        .iter()
-        .any(|report| report.outcome == Outcome::No);
+    let refused = quorum.obstacle() != Obstacle::Unreachable;
 
     if refused && reachable >= quorum.required {
         Code::TAKEN

@@ -157,11 +157,8 @@ fn progress_width() -> usize {
 
 /// Writes the text in one call, so that lines of several processes do not mix.
 fn write(text: &str) {
-    let mut stderr = io::stderr().lock();
     // Fails if standard error is closed. There is no other place to report that.
-    let _ = stderr
-        .write_all(text.as_bytes())
-        .and_then(|()| stderr.flush());
+    let _ = io::stderr().write_all(text.as_bytes());
 }
 
 /// Moves the cursor to the start of the line and erases the line.

@@ -1,14 +1,12 @@
 //! Formats the status of a resource as text and as JSON.
 
-use std::time::UNIX_EPOCH;
-
 use redlock_core::server_at;
 use redlock_tokio::printable;
 use serde_json::{Value, json};
 
 use crate::output::holder;
 use crate::output::table::table;
-use crate::output::time::millis;
+use crate::output::time::{millis, since_1970};
 use crate::store::{Key, NodeReply, Status, Verdict, reason};
 use crate::ticket;
 
@@ -76,14 +74,11 @@ impl<'a> Report<'a> {
         if let Some(holder) = holder::details(&key.value) {
             // A ticket is a lease of `redlock acquire`, which has exited. Its pid would mislead.
             let pid = if is_ticket { None } else { holder.pid() };
-            let since = holder
-                .since()
-                .and_then(|since| since.duration_since(UNIX_EPOCH).ok());
 
             object["host"] = json!(holder.host());
             object["pid"] = json!(pid);
             object["label"] = json!(holder.label());
-            object["since_ms"] = json!(since.map(millis));
+            object["since_ms"] = json!(holder.since().map(since_1970));
             object["age_ms"] = json!(holder::age(&holder).map(millis));
             object["ended"] = json!(holder.is_released());
         }
