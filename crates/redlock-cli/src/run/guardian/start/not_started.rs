@@ -3,7 +3,7 @@
 
 use std::env;
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
 use crate::exit::{Code, Failure};
@@ -60,14 +60,7 @@ pub(super) fn find(program: &Path) -> Option<PathBuf> {
 }
 
 fn first_line(file: &Path) -> Option<String> {
-    let mut start = Vec::new();
-    File::open(file)
-        .ok()?
-        .take(256)
-        .read_to_end(&mut start)
-        .ok()?;
-    String::from_utf8_lossy(&start)
-        .split('\n')
-        .next()
-        .map(str::to_owned)
+    let start = BufReader::new(File::open(file).ok()?.take(256));
+    let line = start.split(b'\n').next()?.ok()?;
+    Some(String::from_utf8_lossy(&line).into_owned())
 }
