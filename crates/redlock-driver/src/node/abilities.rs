@@ -12,27 +12,21 @@ use crate::node::transport::Transport;
 pub(crate) struct Abilities {
     /// A Redis server is behind it, which takes any command and any Lua script.
     pub(crate) is_redis: bool,
+    /// It refuses fencing tokens that follow the clock.
     pub(crate) is_etcd: bool,
     /// The driver opens the connections. They never repeat an acquire that may have been executed.
     pub(crate) is_managed: bool,
     pub(crate) supports_extras: bool,
     pub(crate) supports_several_resources: bool,
-    /// It can take over a lease, and raise a fencing counter.
-    pub(crate) supports_overrides: bool,
-    /// It stores labels, and reads keys.
-    pub(crate) supports_holders: bool,
-    /// It runs the scripts of a queue, or their models.
-    pub(crate) supports_queues: bool,
-    /// It takes the `SET` with which `Manager::probe` tries whether leases are granted.
-    pub(crate) supports_trials: bool,
-    /// A watch reports each change of its key, or ends.
-    pub(crate) has_reliable_watches: bool,
+    /// It is a Redis server, or the model of one. So it takes over leases, raises fencing counters,
+    /// runs the scripts of a queue, and takes the trials of `Manager::probe`. Its watches report
+    /// each change of their key, or end.
+    pub(crate) acts_like_redis: bool,
     /// It notices a restart of its server, so it can have the short restart guard.
     pub(crate) notices_restarts: bool,
     pub(crate) accepts_restart_guard: bool,
     pub(crate) accepts_replicas: bool,
     pub(crate) always_fences: bool,
-    pub(crate) refuses_fencing_by_clock: bool,
     pub(crate) min_ttl: Duration,
 }
 
@@ -44,16 +38,11 @@ impl Abilities {
         is_managed: true,
         supports_extras: true,
         supports_several_resources: true,
-        supports_overrides: true,
-        supports_holders: true,
-        supports_queues: true,
-        supports_trials: true,
-        has_reliable_watches: true,
+        acts_like_redis: true,
         notices_restarts: true,
         accepts_restart_guard: true,
         accepts_replicas: true,
         always_fences: false,
-        refuses_fencing_by_clock: false,
         min_ttl: Duration::ZERO,
     };
 
@@ -97,10 +86,8 @@ impl Abilities {
             is_etcd: transport.is_etcd(),
             supports_extras: transport.supports_extras(),
             supports_several_resources: transport.supports_several_resources(),
-            supports_holders: transport.is_etcd(),
             accepts_restart_guard: transport.never_forgets(),
             always_fences: transport.always_fences(),
-            refuses_fencing_by_clock: transport.is_etcd(),
             min_ttl: transport.min_ttl(),
             ..Self::default()
         }
@@ -108,7 +95,7 @@ impl Abilities {
 
     /// Fails unless the node stores labels and reads keys.
     pub(crate) const fn require_holders(self, feature: &'static str) -> Result<(), ConfigError> {
-        if self.supports_holders {
+        if self.acts_like_redis || self.is_etcd {
             return Ok(());
         }
 

@@ -128,7 +128,7 @@ impl<R: Runtime> HolderReader<R> {
     /// Sends the `SET` of a trial, and records its reply. Returns the script if the trial goes on.
     async fn try_set(&self, trial: &NodeTrial, deadline: Instant) -> Option<Request> {
         let context = &self.context;
-        if !context.nodes[trial.node].abilities().supports_trials || context.leases.is_closed() {
+        if !context.nodes[trial.node].abilities().acts_like_redis || context.leases.is_closed() {
             return None;
         }
 

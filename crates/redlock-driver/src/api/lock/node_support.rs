@@ -43,15 +43,13 @@ impl NodeSupport {
 
     /// Whether a node refuses fencing tokens that follow the clock.
     pub(crate) fn refuses_fencing_by_clock(&self) -> bool {
-        self.nodes
-            .iter()
-            .any(|node| node.abilities().refuses_fencing_by_clock)
+        self.nodes.iter().any(|node| node.abilities().is_etcd)
     }
 
     /// Fails unless all nodes can run the scripts of this feature.
     pub(crate) fn require_redis(&self, feature: &'static str) -> Result<(), ConfigError> {
         let nodes = &self.nodes;
-        if nodes.iter().all(|node| node.abilities().supports_overrides) {
+        if nodes.iter().all(|node| node.abilities().acts_like_redis) {
             return Ok(());
         }
 

@@ -299,7 +299,7 @@ impl<R: Runtime> Waiter<R> {
     /// Returns whether the nodes report each change. A `Transport` of the user's may miss changes.
     /// A transport that keeps a line is that of `redlock-etcd`, which misses none.
     fn has_reliable_watches(&self) -> bool {
-        let is_reliable = |node: &Node| node.abilities().has_reliable_watches;
+        let is_reliable = |node: &Node| node.abilities().acts_like_redis;
         self.has_place() || self.watch.nodes().iter().all(is_reliable)
     }
 
