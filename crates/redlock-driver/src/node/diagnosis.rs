@@ -178,7 +178,7 @@ impl Node {
         };
 
         if is_late
-            && let Some(claims) = self.peek_backend().and_then(|backend| backend.as_claims())
+            && let Some(claims) = self.peek_services().as_claims()
             && let Some((NodeState::Down { cause, .. }, _)) = claims.node().health(now)
             && cause.kind() != CauseKind::Timeout
         {

@@ -13,7 +13,7 @@ use crate::runtime::Runtime;
 impl Node {
     /// Keeps a release that no runtime can send, until the manager is closed.
     pub(crate) fn keep_release(&self, release: Request) {
-        if let Some(claims) = self.as_claims() {
+        if let Some(claims) = self.peek_services().as_claims() {
             claims.keep_release(&release);
         } else if let Some(leftovers) = self.leftover_releases() {
             leftovers.add(release);
@@ -28,7 +28,8 @@ impl Node {
         timeout: Duration,
         select: impl FnOnce(&LeftoverReleases) -> I,
     ) {
-        let node = self.as_claims().map_or(self, SendAsScript::node);
+        let claims = self.peek_services().as_claims();
+        let node = claims.map_or(self, SendAsScript::node);
         let Some(leftovers) = node.leftover_releases() else {
             return;
         };
@@ -50,10 +51,6 @@ impl Node {
     /// Returns the leftover releases of the node and its queues, or `None` in a forked child.
     pub(crate) fn leftover_releases(&self) -> Option<&LeftoverReleases> {
         Some(self.inner.peek()?.leftover_releases())
-    }
-
-    fn as_claims(&self) -> Option<&dyn SendAsScript> {
-        self.peek_backend()?.as_claims()
     }
 }
 

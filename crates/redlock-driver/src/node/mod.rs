@@ -22,7 +22,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant, Problem, Reply, Store, prin
 
 use self::abilities::Abilities;
 pub(crate) use self::backend::SendAsScript;
-use self::backend::{Backend, UserConnection};
+use self::backend::{Backend, Inherited, Services, UserConnection};
 pub(crate) use self::diagnosis::explain_timeouts;
 pub use self::into_node::{Address, FnNode, IntoNode, SentinelNode};
 pub use self::memory::MemoryServer;
@@ -78,7 +78,7 @@ impl Node {
         let name: Arc<str> = printable(&name.into()).into();
         let spec = NodeSpec::new(
             || Abilities::USER_CONNECTION,
-            move |options| UserConnection::new(connection.clone(), options),
+            move |options| UserConnection::backend(connection.clone(), options),
         );
         // The connection is open already, so it belongs to this process.
         let inner = ProcessLocal::new(NodeInner::new(&name, spec));
@@ -175,6 +175,16 @@ impl Node {
         Some(self.inner.peek()?.backend())
     }
 
+    /// Returns the services for I/O. From then on the node belongs to this process.
+    fn services(&self) -> &dyn Services {
+        self.backend().map_or(&Inherited, |it| it.services())
+    }
+
+    /// Returns the services for a call that opens no connection.
+    fn peek_services(&self) -> &dyn Services {
+        self.peek_backend().map_or(&Inherited, |it| it.services())
+    }
+
     /// Sends a request, whose reply goes to `sink`. Returns the request if the node has to start a
     /// task and there is no runtime here.
     #[inline]
@@ -247,7 +257,7 @@ impl Node {
 
     /// Returns up to when the node has read the replies that had arrived, if that is known.
     fn read_until(&self, now: Instant) -> Option<Instant> {
-        self.peek_backend()?.read_until(now)
+        self.peek_services().read_until(now)
     }
 
     /// Cancels a request. Its reply is ignored.
@@ -260,9 +270,7 @@ impl Node {
     /// Resolves when no release has to be sent again: each has a reply, or its key must have
     /// expired.
     pub(crate) async fn settled(&self) {
-        if let Some(backend) = self.peek_backend() {
-            backend.settled().await;
-        }
+        self.peek_services().settled().await;
     }
 
     /// Returns the releases that have no final reply. Unless the node is a Redis server, it knows
@@ -272,7 +280,7 @@ impl Node {
             return OpenReleases::default();
         };
 
-        let mut releases = inner.backend().open_releases();
+        let mut releases = inner.backend().services().open_releases();
         let leftovers = inner.leftover_releases().all();
         releases
             .open
@@ -281,45 +289,39 @@ impl Node {
     }
 
     pub(crate) fn close(&self) {
-        if let Some(backend) = self.peek_backend() {
-            backend.close();
-        }
+        self.peek_services().close();
     }
 
     /// Watches a key, if the node can report its changes.
     pub(crate) fn watch(&self, key: &Arc<str>) -> Option<Box<dyn KeyWatch>> {
-        self.backend()?.watch(key)
+        self.services().watch(key)
     }
 
     /// Joins the line for a key, if the node has steps of its own for that. See
     /// [`Transport::join_line`].
     pub(crate) fn join_line(&self, key: &Arc<str>) -> Option<BoxStream<'static, bool>> {
-        self.backend()?.join_line(key)
+        self.services().join_line(key)
     }
 
     /// Whether sentinels have been replacing its primary at any time within the last `span`.
     pub(crate) fn had_failover(&self, span: Duration) -> bool {
-        self.peek_backend()
-            .is_some_and(|backend| backend.had_failover(span))
+        self.peek_services().had_failover(span)
     }
 
     /// Whether held leases wait for a connection on the runtime that is running here.
     pub(crate) fn is_dialling(&self) -> bool {
-        self.peek_backend()
-            .is_some_and(|backend| backend.is_dialling())
+        self.peek_services().is_dialling()
     }
 
     /// Returns why a transport uses its previous credentials or certificates, if it does.
     pub(crate) fn provider_failure(&self, problem: Problem) -> Option<Cause> {
-        self.peek_backend()?.provider_failure(problem)
+        self.peek_services().provider_failure(problem)
     }
 
     /// Lets a user's transport look for problems, or checks that all sentinels can be asked.
     pub(crate) async fn check(&self) -> Result<(), Cause> {
-        self.backend()
-            .ok_or_else(|| Cause::new(CauseKind::Closed))?
-            .check()
-            .await
+        let backend = self.backend().ok_or(Cause::new(CauseKind::Closed))?;
+        backend.services().check().await
     }
 }
 

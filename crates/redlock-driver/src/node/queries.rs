@@ -49,7 +49,7 @@ impl Node {
     /// Finds out whether its clients can get different primaries, if the node has an address.
     pub(crate) async fn find_split(&self, search: SplitSearch) -> Option<Split> {
         let endpoint = self.usable_endpoint()?.clone();
-        self.backend()?.find_split(endpoint, search).await
+        self.services().find_split(endpoint, search).await
     }
 
     /// Connects to the primary that has `key`. Not part of the API.
@@ -82,7 +82,7 @@ impl Node {
 
     /// Returns the primaries of a cluster, the one server of another Redis, and otherwise none.
     pub(crate) async fn primaries(&self) -> Result<Primaries, Cause> {
-        if let Some(of_cluster) = self.backend().and_then(|backend| backend.primaries()) {
+        if let Some(of_cluster) = self.services().primaries() {
             return of_cluster.await;
         }
 
@@ -124,7 +124,7 @@ impl Node {
 
     /// Does the same for the watch of a lease. That of a claim goes to the primary of its queue.
     pub(crate) fn shard_of_watch(&self, watch: &Request) -> Option<Arc<str>> {
-        match self.backend()?.as_claims() {
+        match self.services().as_claims() {
             Some(claims) => claims.node().shard_of(&claims.to_parked(watch.clone()).key),
             None => self.shard_of(&watch.key),
         }
@@ -136,7 +136,7 @@ impl Node {
         &self,
         key: &str,
     ) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
-        self.backend()?.open(key)
+        self.services().open(key)
     }
 
     /// Returns the members of a cluster that is given by its address.

@@ -7,10 +7,10 @@ use futures_util::stream::BoxStream;
 use redlock_core::{Fault, Instant, Quarantine};
 
 use super::memory_guard::MemoryGuard;
-use super::tasks::{Destination, ReplyFuture, RequestTasks};
-use super::{Backend, BackendOptions};
+use super::tasks::{Destination, ReplyFuture, RequestTasks, Target};
+use super::{BackendOptions, Services};
 use crate::node::memory::MemoryServer;
-use crate::request::{KeyWatch, NodeState, ReplySink, Request, RequestId, SendOptions};
+use crate::request::{KeyWatch, Request};
 use crate::runtime::{Runtime, lock};
 
 /// Passes commands to a server in memory. Both restart guards follow the same rules as for real
@@ -22,7 +22,6 @@ pub(in crate::node) struct InMemory<R> {
     short_guard: Option<MemoryGuard<R>>,
     restart_guard: Option<Duration>,
     last_restart: Arc<LastRestart>,
-    tasks: RequestTasks,
 }
 
 /// What the restart guard knows. `None` before the first request.
@@ -35,30 +34,23 @@ pub(super) struct KnownRun {
 }
 
 impl<R: Runtime> InMemory<R> {
-    pub(in crate::node) fn new(runtime: R, server: MemoryServer, options: &BackendOptions) -> Self {
+    pub(in crate::node) fn backend(
+        runtime: R,
+        server: MemoryServer,
+        options: &BackendOptions,
+    ) -> RequestTasks {
         let has_short_guard = options.settings.applies_short_guard();
         let short_guard =
             has_short_guard.then(|| MemoryGuard::new(runtime.clone(), server.clone()));
 
-        Self {
+        let target = Self {
             runtime,
             server,
             short_guard,
             restart_guard: options.settings.restart_guard,
             last_restart: Arc::clone(&options.health.last_restart),
-            tasks: RequestTasks::new(Destination::Memory, options),
-        }
-    }
-
-    fn start(&self, request: &Request) -> ReplyFuture {
-        if let Err(fault) = self.check_guard(request) {
-            return Box::pin(std::future::ready(Err(fault)));
-        }
-
-        match &self.short_guard {
-            Some(guard) => guard.send(request),
-            None => Box::pin(self.server.send(&self.runtime, request)),
-        }
+        };
+        RequestTasks::new(Box::new(target), Destination::Memory, options)
     }
 
     /// Fails if the long restart guard does not allow the request yet.
@@ -88,41 +80,28 @@ impl<R: Runtime> InMemory<R> {
     }
 }
 
-impl<R: Runtime> Backend for InMemory<R> {
-    fn send(
-        &self,
-        now: Instant,
-        request: Request,
-        sink: Arc<dyn ReplySink>,
-        options: SendOptions,
-    ) -> Result<RequestId, Box<Request>> {
-        self.tasks
-            .send(now, request, sink, options, &|request| self.start(request))
+impl<R: Runtime> Target for InMemory<R> {
+    fn start(&self, request: &Request) -> ReplyFuture {
+        if let Err(fault) = self.check_guard(request) {
+            return Box::pin(std::future::ready(Err(fault)));
+        }
+
+        match &self.short_guard {
+            Some(guard) => guard.send(request),
+            None => Box::pin(self.server.send(&self.runtime, request)),
+        }
     }
 
-    fn send_and_wait(self: Arc<Self>, request: &Request) -> ReplyFuture {
-        self.tasks
-            .send_and_wait(request, &|request| self.start(request))
+    fn quarantine(&self) -> Option<Quarantine> {
+        let last_restart = lock(&self.last_restart);
+        last_restart.as_ref().map(|known| known.quarantine.clone())
     }
+}
 
-    fn cancel(&self, request: RequestId) {
-        self.tasks.cancel(request);
-    }
-
+impl<R: Runtime> Services for InMemory<R> {
     /// Reports no lag, because a test that advances a paused clock expects its timeouts at once.
     fn read_until(&self, now: Instant) -> Option<Instant> {
         Some(now)
-    }
-
-    fn handle_timeout(&self) {
-        self.tasks.handle_timeout();
-    }
-
-    fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>) {
-        let quarantine = lock(&self.last_restart)
-            .as_ref()
-            .map(|known| known.quarantine.clone());
-        (self.tasks.state(now, quarantine), None)
     }
 
     fn watch(&self, key: &Arc<str>) -> Option<Box<dyn KeyWatch>> {

@@ -7,8 +7,8 @@
 //! | a `Transport` | [`UserTransport`] |
 //! | a `MemoryServer` | [`InMemory`] |
 //!
-//! The last three reply through futures, which [`tasks`] runs. The [`claims`] of a queue use the
-//! back end of their queue.
+//! The last three reply through futures, so [`tasks`] sends their requests. The [`claims`]
+//! of a queue use the back end of their queue.
 
 mod claims;
 mod health;
@@ -61,11 +61,16 @@ pub(super) trait Backend: Send + Sync {
 
     fn handle_timeout(&self);
 
+    fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>);
+
+    fn services(&self) -> &dyn Services;
+}
+
+/// What only some kinds of node offer. [`Node`](super::Node) documents the methods.
+pub(super) trait Services: Send + Sync {
     fn read_until(&self, _: Instant) -> Option<Instant> {
         None
     }
-
-    fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>);
 
     fn protections(&self) -> Protections {
         Protections::default()
@@ -124,6 +129,11 @@ pub(super) trait Backend: Send + Sync {
         None
     }
 }
+
+/// Stands for the services of a node in a forked child, which has none.
+pub(super) struct Inherited;
+
+impl Services for Inherited {}
 
 /// The name of each primary, and a future that connects to it.
 pub(crate) type Primaries = Vec<(Arc<str>, BoxFuture<'static, Result<AnyConnection, Cause>>)>;

@@ -12,7 +12,7 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use redlock_core::{Cause, Fault, Instant, Reply};
 
-use super::{Backend, BackendOptions, Primaries};
+use super::{Backend, BackendOptions, Primaries, Services};
 use crate::redis::socket::AnyConnection;
 use crate::redis::{
     ClusterConnection, Connect, Endpoint, ManagedConnection, ManagedOptions, Split, SplitSearch,
@@ -278,26 +278,9 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
         }
     }
 
-    fn protections(&self) -> Protections {
-        match &self.first {
-            Managed::Primary(primary) => primary.health().protections(),
-            Managed::Cluster(cluster) => cluster.protections(),
-        }
-    }
-
     fn handle_timeout(&self) {
         let (_, connection) = self.instance();
         either!(connection, it => it.handle_timeout());
-    }
-
-    fn read_until(&self, now: Instant) -> Option<Instant> {
-        let (_, connection) = self.instance();
-        Some(either!(connection, it => it.read_until(now)))
-    }
-
-    fn is_dialling(&self) -> bool {
-        let (_, connection) = self.instance();
-        either!(connection, it => it.is_dialling())
     }
 
     fn cancel(&self, request: RequestId) {
@@ -310,6 +293,29 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
         if let Some(connection) = connection {
             either!(connection, it => it.cancel(id));
         }
+    }
+
+    fn services(&self) -> &dyn Services {
+        self
+    }
+}
+
+impl<R: Runtime, C: Connect> Services for PerRuntime<R, C> {
+    fn protections(&self) -> Protections {
+        match &self.first {
+            Managed::Primary(primary) => primary.health().protections(),
+            Managed::Cluster(cluster) => cluster.protections(),
+        }
+    }
+
+    fn read_until(&self, now: Instant) -> Option<Instant> {
+        let (_, connection) = self.instance();
+        Some(either!(connection, it => it.read_until(now)))
+    }
+
+    fn is_dialling(&self) -> bool {
+        let (_, connection) = self.instance();
+        either!(connection, it => it.is_dialling())
     }
 
     fn settled(&self) -> BoxFuture<'static, ()> {

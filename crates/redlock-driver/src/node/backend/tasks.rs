@@ -10,20 +10,31 @@ use futures_channel::oneshot;
 use futures_util::future::{AbortHandle, Abortable, BoxFuture};
 use redlock_core::{CommandId, Fault, Instant, Problem, Quarantine, Reply};
 
-use super::BackendOptions;
 use super::health::Observer;
+use super::{Backend, BackendOptions, Services};
 use crate::request::{
     LeftoverReleases, NodeState, ReplySink, Request, RequestId, Role, SendOptions,
 };
 use crate::runtime::{AnyRuntime, Runtime, fork, lock};
 
 /// Runs each request in a task of its own, on the runtime of the caller.
-pub(super) struct RequestTasks {
+pub(in crate::node) struct RequestTasks {
+    target: Box<dyn Target>,
     destination: Destination,
     runtime: Option<AnyRuntime>,
     tasks: Arc<Mutex<Tasks>>,
     observer: Option<Arc<Observer>>,
     leftovers: Arc<LeftoverReleases>,
+}
+
+/// Makes a future for each request.
+pub(super) trait Target: Services {
+    fn start(&self, request: &Request) -> ReplyFuture;
+
+    /// Returns what the long restart guard knows, if the target applies it.
+    fn quarantine(&self) -> Option<Quarantine> {
+        None
+    }
 }
 
 /// Where the requests go.
@@ -58,8 +69,13 @@ impl Tasks {
 }
 
 impl RequestTasks {
-    pub(super) fn new(destination: Destination, options: &BackendOptions) -> Self {
+    pub(super) fn new(
+        target: Box<dyn Target>,
+        destination: Destination,
+        options: &BackendOptions,
+    ) -> Self {
         Self {
+            target,
             destination,
             runtime: options.runtime.clone(),
             tasks: Arc::default(),
@@ -75,7 +91,6 @@ impl RequestTasks {
         request: &Request,
         now: Option<Instant>,
         reply_timeout: Duration,
-        start: &dyn Fn(&Request) -> ReplyFuture,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<> {
         let mut expected = None;
         if let Some(observer) = &self.observer
@@ -85,7 +100,7 @@ impl RequestTasks {
             expected = observer.expect(runtime, now, request.deadline, reply_timeout);
         }
 
-        let reply = start(request);
+        let reply = self.target.start(request);
         let is_etcd = self.destination == Destination::Etcd;
         let is_connection = self.destination == Destination::Connection;
         // Only `send` passes the time. Other futures may be polled where the runtime has no timers.
@@ -107,16 +122,17 @@ impl RequestTasks {
             reply
         }
     }
+}
 
-    /// Runs the future that `start` makes, and passes its result to `sink`. Returns the request if
-    /// no runtime runs here.
-    pub(super) fn send(
+impl Backend for RequestTasks {
+    /// Runs the future of the target, and passes its result to `sink`. Returns the request if no
+    /// runtime runs here.
+    fn send(
         &self,
         now: Instant,
         request: Request,
         sink: Arc<dyn ReplySink>,
         options: SendOptions,
-        start: &dyn Fn(&Request) -> ReplyFuture,
     ) -> Result<RequestId, Box<Request>> {
         let Some(runtime) = &self.runtime else {
             return Err(request.into());
@@ -136,7 +152,7 @@ impl RequestTasks {
         }
         let number = lock(&self.tasks).insert(abort);
 
-        let reply = self.send_observed(&request, Some(now), options.reply_timeout, start);
+        let reply = self.send_observed(&request, Some(now), options.reply_timeout);
         let running = RunningRequest {
             number,
             id: request.id,
@@ -165,37 +181,37 @@ impl RequestTasks {
         Ok(RequestId(number))
     }
 
-    /// Returns the future that `start` makes, for the caller to poll. It needs no task.
-    pub(super) fn send_and_wait(
-        &self,
-        request: &Request,
-        start: &dyn Fn(&Request) -> ReplyFuture,
-    ) -> ReplyFuture {
+    /// Returns the future of the target, for the caller to poll. It needs no task.
+    fn send_and_wait(self: Arc<Self>, request: &Request) -> ReplyFuture {
         let reply_timeout = request
             .details
             .as_ref()
             .map(|details| details.options.reply_timeout);
-        Box::pin(self.send_observed(request, None, reply_timeout.unwrap_or_default(), start))
+        Box::pin(self.send_observed(request, None, reply_timeout.unwrap_or_default()))
     }
 
-    pub(super) fn state(&self, now: Instant, quarantine: Option<Quarantine>) -> NodeState {
+    fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>) {
         match &self.observer {
-            Some(observer) => observer.state(now, quarantine),
-            None => NodeState::Unused,
+            Some(observer) => (observer.state(now, self.target.quarantine()), None),
+            None => (NodeState::Unused, None),
         }
     }
 
-    pub(super) fn handle_timeout(&self) {
+    fn handle_timeout(&self) {
         if let (Some(observer), Some(runtime)) = (&self.observer, &self.runtime) {
             observer.handle_timeout(runtime.now());
         }
     }
 
-    pub(super) fn cancel(&self, request: RequestId) {
+    fn cancel(&self, request: RequestId) {
         let task = lock(&self.tasks).running.remove(&request.0);
         if let Some(task) = task {
             task.abort();
         }
+    }
+
+    fn services(&self) -> &dyn Services {
+        &*self.target
     }
 }
 

@@ -6,32 +6,30 @@ use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, Stream as _};
-use redlock_core::{Cause, CommandExtras, Instant, Problem};
+use redlock_core::{Cause, CommandExtras, Problem};
 
-use super::tasks::{Destination, ReplyFuture, RequestTasks};
-use super::{Backend, BackendOptions};
+use super::tasks::{Destination, ReplyFuture, RequestTasks, Target};
+use super::{BackendOptions, Services};
 use crate::node::transport::Transport;
-use crate::request::{
-    KeyState, KeyWatch, NodeState, ReplySink, Request, RequestId, SendOptions, ValueDigest,
-};
+use crate::request::{KeyState, KeyWatch, Request, ValueDigest};
 
 /// Passes commands to a user's transport.
 pub(in crate::node) struct UserTransport<T> {
     transport: Arc<T>,
-    tasks: RequestTasks,
 }
 
 impl<T: Transport> UserTransport<T> {
-    pub(in crate::node) fn new(transport: Arc<T>, options: &BackendOptions) -> Self {
+    pub(in crate::node) fn backend(transport: Arc<T>, options: &BackendOptions) -> RequestTasks {
         let destination = if transport.is_etcd() {
             Destination::Etcd
         } else {
             Destination::OtherTransport
         };
-        let tasks = RequestTasks::new(destination, options);
-        Self { transport, tasks }
+        RequestTasks::new(Box::new(Self { transport }), destination, options)
     }
+}
 
+impl<T: Transport> Target for UserTransport<T> {
     /// Calls the method of the transport that is meant for this request.
     fn start(&self, request: &Request) -> ReplyFuture {
         if request.is_read() {
@@ -65,35 +63,7 @@ impl<T: Transport> UserTransport<T> {
     }
 }
 
-impl<T: Transport> Backend for UserTransport<T> {
-    fn send(
-        &self,
-        now: Instant,
-        request: Request,
-        sink: Arc<dyn ReplySink>,
-        options: SendOptions,
-    ) -> Result<RequestId, Box<Request>> {
-        self.tasks
-            .send(now, request, sink, options, &|request| self.start(request))
-    }
-
-    fn send_and_wait(self: Arc<Self>, request: &Request) -> ReplyFuture {
-        self.tasks
-            .send_and_wait(request, &|request| self.start(request))
-    }
-
-    fn cancel(&self, request: RequestId) {
-        self.tasks.cancel(request);
-    }
-
-    fn handle_timeout(&self) {
-        self.tasks.handle_timeout();
-    }
-
-    fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>) {
-        (self.tasks.state(now, None), None)
-    }
-
+impl<T: Transport> Services for UserTransport<T> {
     fn provider_failure(&self, problem: Problem) -> Option<Cause> {
         self.transport.provider_failure(problem)
     }

@@ -58,7 +58,7 @@ async fn run(runner: &ScriptRunner<FakeServer>, request: &Request, urgent: bool)
         reply_to(
             request,
             |request, sink, options| sender.send(now, request, sink, options),
-            |id| sender.cancel(id),
+            |id| sender.node().cancel(id),
         )
         .await
     });
