@@ -46,8 +46,7 @@ impl<'a> PendingScript<'a> {
             ack_wait: Mutex::new(Some(ack_wait_sender)),
         });
 
-        let options = request.details.as_ref().map(|details| details.options);
-        let sent = node.send(now, request.clone(), sink, options.unwrap_or_default());
+        let sent = node.send(now, request.clone(), sink, request.options());
         let id = sent.map_err(|_| Fault::NotExecuted(Problem::NoRuntime.cause()))?;
 
         Ok(Self {

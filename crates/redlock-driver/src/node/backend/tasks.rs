@@ -183,11 +183,7 @@ impl Backend for RequestTasks {
 
     /// Returns the future of the target, for the caller to poll. It needs no task.
     fn send_and_wait(self: Arc<Self>, request: &Request) -> ReplyFuture {
-        let reply_timeout = request
-            .details
-            .as_ref()
-            .map(|details| details.options.reply_timeout);
-        Box::pin(self.send_observed(request, None, reply_timeout.unwrap_or_default()))
+        Box::pin(self.send_observed(request, None, request.options().reply_timeout))
     }
 
     fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>) {

@@ -236,11 +236,7 @@ pub(crate) async fn reply_to(
 ) -> Result<Reply, Fault> {
     let (sender, reply) = oneshot::channel();
     let sink = Arc::new(OneReply(Mutex::new(Some(sender))));
-    let options = request
-        .details
-        .as_ref()
-        .map(|details| details.options)
-        .unwrap_or_default();
+    let options = request.options();
     let id = send(request, sink, options).map_err(|_| Fault::NotExecuted(no_runtime()))?;
 
     let cancel = DropGuard::new(id, cancel);
