@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use redlock_core::script::COMPARE_AND_DELETE;
-use redlock_core::{Cause, CauseKind, Fault, Reply};
+use redlock_core::{Fault, Reply};
 
 use super::Node;
 use super::read_grace::send_until_deadline;
@@ -62,9 +62,7 @@ impl Node {
         };
         let request = Request::script(script, &[key], &[argument], deadline, options);
 
-        send_until_deadline(runtime, self, &request)
-            .await
-            .unwrap_or_else(|| Err(Fault::Unknown(Cause::new(CauseKind::Timeout))))
+        send_until_deadline(runtime, self, &request).await
     }
 }
 

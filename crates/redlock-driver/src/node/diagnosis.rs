@@ -16,7 +16,6 @@ use redlock_core::{
 use super::Node;
 use crate::redis::Endpoint;
 use crate::redis::connect::{CONNECT_TIMEOUT, QueryDial, speaks_resp, speaks_tls};
-use crate::request::NodeState;
 use crate::runtime::{Runtime, timeout};
 
 impl Node {
@@ -179,7 +178,7 @@ impl Node {
 
         if is_late
             && let Some(claims) = self.peek_services().as_claims()
-            && let Some((NodeState::Down { cause, .. }, _)) = claims.node().health(now)
+            && let Some(cause) = claims.node().outage(now)
             && cause.kind() != CauseKind::Timeout
         {
             *outcome = Outcome::Fault(Fault::Unknown(cause));

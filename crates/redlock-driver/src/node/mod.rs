@@ -241,6 +241,14 @@ impl Node {
         Some((state, primary))
     }
 
+    /// Returns why the node is down, if it is.
+    pub(crate) fn outage(&self, now: Instant) -> Option<Cause> {
+        match self.health(now)? {
+            (NodeState::Down { cause, .. }, _) => Some(cause),
+            _ => None,
+        }
+    }
+
     /// Whether the node gets the extras of commands.
     pub(crate) fn supports_extras(&self) -> bool {
         self.abilities().supports_extras

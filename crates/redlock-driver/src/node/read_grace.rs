@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::slice;
 
 use futures_util::FutureExt as _;
-use redlock_core::{Fault, Instant, Reply};
+use redlock_core::{Cause, CauseKind, Fault, Instant, Reply};
 
 use super::Node;
 use crate::request::{MAX_DIAL_QUERIES, Request, is_delayed_by_dial};
@@ -40,18 +40,18 @@ impl ReadGrace {
     }
 }
 
-/// Sends a request. Returns `None` if there is no reply by its deadline. If the query of a dial has
-/// used up the time of a read, that begins again.
+/// Sends a request. It fails with a timeout if there is no reply by its deadline. If the query of a
+/// dial has used up the time of a read, that begins again.
 pub(crate) async fn send_until_deadline(
     runtime: &impl Runtime,
     node: &Node,
     request: &Request,
-) -> Option<Result<Reply, Fault>> {
+) -> Result<Reply, Fault> {
     let limit = request.deadline.saturating_since(runtime.now());
     let mut result = send_once(runtime, node, request).await;
 
     for _ in 0..MAX_DIAL_QUERIES {
-        let is_delayed = matches!(&result, Some(Err(fault)) if is_delayed_by_dial(fault));
+        let is_delayed = result.as_ref().is_err_and(is_delayed_by_dial);
         if !is_delayed || !request.is_plain_call() {
             break;
         }
@@ -64,25 +64,22 @@ pub(crate) async fn send_until_deadline(
     result
 }
 
-async fn send_once(
-    runtime: &impl Runtime,
-    node: &Node,
-    request: &Request,
-) -> Option<Result<Reply, Fault>> {
+async fn send_once(runtime: &impl Runtime, node: &Node, request: &Request) -> Result<Reply, Fault> {
     let mut reply = pin!(node.send_and_wait(request));
     let mut grace = ReadGrace::default();
 
     let mut next_check = Some(request.deadline);
     while let Some(at) = next_check {
         if let Some(result) = timeout::timeout_at(runtime, at, &mut reply).await {
-            return Some(result);
+            return result;
         }
         next_check = grace.postpone(runtime.now(), request.deadline, slice::from_ref(node));
     }
 
     // If the node fails the request itself, its fault says why there is no reply.
     node.handle_timeout();
-    reply.now_or_never()
+    let unknown = Fault::Unknown(Cause::new(CauseKind::Timeout));
+    reply.now_or_never().unwrap_or(Err(unknown))
 }
 
 /// Ends the wait for a node whose task does not run at all, because its thread is blocked.

@@ -15,8 +15,9 @@ use redlock_core::{
 
 use super::reader::{HolderReader, HolderResult};
 use crate::lease::{Asked, Context};
+use crate::node::send_until_deadline;
 use crate::request::description::TRIAL;
-use crate::request::{NodeState, Request, Role};
+use crate::request::{Request, Role};
 use crate::runtime::{Runtime, fork, timeout};
 
 /// One trial at one node.
@@ -80,8 +81,7 @@ impl<R: Runtime> HolderReader<R> {
                 purpose: Purpose::Retry,
             });
 
-            let health = nodes[index].health(runtime.now());
-            let is_down = matches!(health, Some((NodeState::Down { .. }, _)));
+            let is_down = nodes[index].outage(runtime.now()).is_some();
             if !is_down {
                 awaited.push(trial);
             }
@@ -181,7 +181,7 @@ impl<R: Runtime> HolderReader<R> {
     /// Sends a request of a trial, and waits for the reply until its deadline.
     async fn send_for(&self, trial: &NodeTrial, request: &Request) -> Result<Reply, Fault> {
         let node = &self.context.nodes[trial.node];
-        let mut reply = self.send(node, request).await;
+        let mut reply = send_until_deadline(&self.context.runtime, node, request).await;
 
         // If a connection turns out to be dead, an acquire is repeated too, with a new token.
         if matches!(&reply, Err(fault) if fault.cause().kind() == CauseKind::Stale) {
@@ -189,7 +189,7 @@ impl<R: Runtime> HolderReader<R> {
                 token: request.token.map(|token| token.for_attempt(1)),
                 ..request.clone()
             };
-            reply = self.send(node, &repetition).await;
+            reply = send_until_deadline(&self.context.runtime, node, &repetition).await;
         }
 
         reply

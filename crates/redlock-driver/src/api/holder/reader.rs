@@ -7,14 +7,14 @@ use std::sync::Arc;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use redlock_core::{
-    Cause, CauseKind, ConfigError, Error, Fault, HolderUnknown, Instant, KeyReading, LeaseSpec,
-    Reply, Verdict,
+    Cause, CauseKind, ConfigError, Error, HolderUnknown, Instant, KeyReading, LeaseSpec, Reply,
+    Verdict,
 };
 
 use super::Holder;
 use crate::lease::Context;
 use crate::node::{Node, send_until_deadline};
-use crate::request::{NodeState, Request};
+use crate::request::Request;
 use crate::runtime::{Runtime, cooperative, fork};
 
 pub(crate) type HolderResult = Result<Option<Holder>, Error>;
@@ -125,10 +125,8 @@ impl<R: Runtime> HolderReader<R> {
     fn explain_refusal(&self) -> HolderUnknown {
         let mut unknown = HolderUnknown::default();
         for node in self.context.nodes.iter() {
-            let cause = match node.health(self.context.runtime.now()) {
-                Some((NodeState::Down { cause, .. }, _)) => cause,
-                _ => Cause::new(CauseKind::Overloaded),
-            };
+            let outage = node.outage(self.context.runtime.now());
+            let cause = outage.unwrap_or(Cause::new(CauseKind::Overloaded));
             unknown.failures.push((Arc::clone(node.name()), cause));
         }
         unknown
@@ -141,19 +139,13 @@ impl<R: Runtime> HolderReader<R> {
             .saturating_add(self.defaults.config().operation_timeout())
     }
 
-    /// Sends a request. It fails with a timeout if there is no reply by its deadline.
-    pub(super) async fn send(&self, node: &Node, request: &Request) -> Result<Reply, Fault> {
-        let reply = send_until_deadline(&self.context.runtime, node, request).await;
-        reply.unwrap_or_else(|| Err(Fault::Unknown(Cause::new(CauseKind::Timeout))))
-    }
-
     /// Sends a `GET` to one node, and returns who has the key there.
     pub(super) async fn read_at(
         &self,
         node: &Node,
         request: &Request,
     ) -> Result<Option<Holder>, Cause> {
-        let reply = self.send(node, request).await;
+        let reply = send_until_deadline(&self.context.runtime, node, request).await;
         let reply = reply.map_err(|fault| fault.cause().clone())?;
 
         match reply {

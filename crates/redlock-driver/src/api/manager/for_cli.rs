@@ -84,12 +84,7 @@ impl<R: Runtime> Manager<R> {
 
     /// Sends a request, and returns its reply, or why there is none by its deadline.
     async fn send_read(&self, node: &Node, request: &Request) -> Result<Reply, Cause> {
-        let cause = match send_until_deadline(self.runtime(), node, request).await {
-            Some(Ok(reply)) => return Ok(reply),
-            Some(Err(fault)) => fault.cause().clone(),
-            None => Cause::new(CauseKind::Timeout),
-        };
-
-        Err(node.explain_timeout(Some(&request.key), cause))
+        let reply = send_until_deadline(self.runtime(), node, request).await;
+        reply.map_err(|fault| node.explain_timeout(Some(&request.key), fault.cause().clone()))
     }
 }

@@ -3,14 +3,13 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use redlock_core::{Cause, CauseKind, Fault, Instant, NotAcquired, Outcome};
+use redlock_core::{CauseKind, Fault, Instant, NotAcquired, Outcome};
 use tracing::warn;
 
 use super::refusals::Refusals;
 use super::subscriber::catching_panic;
 use crate::log_target;
 use crate::node::Node;
-use crate::request::NodeState;
 use crate::runtime::lock;
 
 /// Warns of overload now and then. A line for each refused call would add to the load.
@@ -33,8 +32,9 @@ impl OverloadReporter {
         // caller must learn of that cause.
         for (index, (node, report)) in nodes.iter().zip(&mut failure.quorum.nodes).enumerate() {
             if has_fault(&report.outcome, CauseKind::Overloaded)
-                && let Some(cause) =
-                    outage(now, node).or_else(|| refusals.replica_pause(now, index))
+                && let Some(cause) = node
+                    .outage(now)
+                    .or_else(|| refusals.replica_pause(now, index))
             {
                 report.outcome = Outcome::Fault(Fault::NotExecuted(cause));
             }
@@ -77,14 +77,6 @@ pub(super) fn is_prevented_by(failure: &NotAcquired, kind: CauseKind) -> bool {
     let reports = failure.quorum.nodes.iter();
     let others = reports.filter(|report| !has_fault(&report.outcome, kind));
     others.count() < failure.quorum.required
-}
-
-/// Returns why a node is down.
-fn outage(now: Instant, node: &Node) -> Option<Cause> {
-    match node.health(now)? {
-        (NodeState::Down { cause, .. }, _) => Some(cause),
-        _ => None,
-    }
 }
 
 fn has_fault(outcome: &Outcome, kind: CauseKind) -> bool {
