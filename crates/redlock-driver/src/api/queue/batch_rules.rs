@@ -38,6 +38,8 @@ pub(super) struct CallBatch {
     pub(super) request: Request,
     pub(super) timeout: Duration,
     pub(super) flight: Flight,
+    /// It is set when the batch is sent.
+    pub(super) sent_at: Instant,
     /// In the order of their items in the request.
     callers: Vec<BatchCaller>,
 }
@@ -125,6 +127,7 @@ impl CallBatch {
             request: script.to_request(arguments),
             timeout: script.timeout,
             flight: room.flight,
+            sent_at: Instant::EPOCH,
             callers,
         })
     }

@@ -26,7 +26,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant};
 use super::batch_rules::{CallBatch, CallReply, IdAndPayload, QueueCall, max_calls_per_batch};
 use super::in_flight_rules::{LinkEstimate, Window};
 use super::script::ScriptCall;
-use super::send::{EndedBatch, SentBatch, UnacknowledgedBatch, send_batch};
+use super::send::{EndedBatch, Sent, confirm, send_batch};
 use crate::node::Node;
 use crate::runtime::{Runtime, fork, lock};
 
@@ -160,14 +160,13 @@ impl QueueCalls {
             drop(waiting);
 
             let mut has_unacknowledged = false;
-            while let Poll::Ready(Some(batch)) = in_flight.poll_next_unpin(cx) {
-                match batch {
-                    SentBatch::Ended(ended) => sent.on_ended(ended, backlog, runtime.now()),
-                    SentBatch::Unacknowledged(unacknowledged) => {
-                        has_unacknowledged = true;
-                        sent.on_unacknowledged(&unacknowledged, runtime.now());
-                        waiting_for_replicas.push(unacknowledged.confirm(runtime, node));
-                    }
+            while let Poll::Ready(Some((batch, result))) = in_flight.poll_next_unpin(cx) {
+                if let Sent::Ended(reply) = result {
+                    sent.on_ended(EndedBatch { batch, reply }, backlog, runtime.now());
+                } else {
+                    has_unacknowledged = true;
+                    sent.on_unacknowledged(&batch, runtime.now());
+                    waiting_for_replicas.push(confirm(batch, result, runtime, node));
                 }
             }
             while let Poll::Ready(Some(ended)) = waiting_for_replicas.poll_next_unpin(cx) {
@@ -248,7 +247,7 @@ impl SentBatches {
 
     /// Adapts the window to the result of a batch, frees its room, and keeps it for delivery.
     fn on_ended(&mut self, ended: EndedBatch, backlog: &Backlog, now: Instant) {
-        let took = now.saturating_since(ended.sent_at);
+        let took = now.saturating_since(ended.batch.sent_at);
         let was_slow = took >= ended.batch.timeout / 4;
 
         match ended.reply.as_ref().map_err(Fault::cause) {
@@ -262,7 +261,9 @@ impl SentBatches {
                 // Slow failures, one window after the other, would keep the last call waiting for
                 // many timeouts. So calls that have waited for their timeout fail too, unless
                 // another reply shows that the server still works.
-                let has_replied_since = self.last_reply_at.is_some_and(|at| at > ended.sent_at);
+                let has_replied_since = self
+                    .last_reply_at
+                    .is_some_and(|at| at > ended.batch.sent_at);
                 if !has_replied_since {
                     backlog.fail_late(now, cause);
                 }
@@ -277,10 +278,10 @@ impl SentBatches {
 
     /// Adapts the window to a batch that the server has executed, and frees its room. Otherwise a
     /// replica that lags would limit the calls to one window in that time.
-    fn on_unacknowledged(&mut self, unacknowledged: &UnacknowledgedBatch<'_>, now: Instant) {
-        let took = now.saturating_since(unacknowledged.sent_at);
-        self.window.on_reply(unacknowledged.batch.flight, took);
-        self.window.free(unacknowledged.batch.flight);
+    fn on_unacknowledged(&mut self, batch: &CallBatch, now: Instant) {
+        let took = now.saturating_since(batch.sent_at);
+        self.window.on_reply(batch.flight, took);
+        self.window.free(batch.flight);
         self.last_reply_at = Some(now);
     }
 
