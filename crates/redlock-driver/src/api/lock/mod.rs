@@ -281,7 +281,7 @@ impl<R: Runtime> Lock<R> {
     /// - [`Error::NoRandomness`] if the operating system has no random bytes for the token.
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {
         // Without sentinels, no failover repeats the acquire, which saves an allocation.
-        let may_fail_over = self.acquirer.support().has_sentinels();
+        let may_fail_over = self.acquirer.has_sentinels();
         let logged = may_fail_over.then(LoggedCauses::default);
         let has_asked = AtomicBool::new(false);
 
@@ -541,7 +541,7 @@ impl<R: Runtime> Lock<R> {
             .for_resource(Arc::clone(&resource))
             .map_err(Error::from);
         // Some nodes, such as etcd, give each lease a fencing token without being asked.
-        let spec = if acquirer.support().always_fences() {
+        let spec = if acquirer.always_fences() {
             spec.and_then(|spec| always_fenced(spec, &acquirer))
         } else {
             spec

@@ -83,7 +83,7 @@ impl<R: Runtime> Lock<R> {
 
     /// The key of the fencing counter. A node that always fences stores none.
     pub(crate) fn counter(&self) -> Option<&str> {
-        if self.acquirer.support().always_fences() {
+        if self.acquirer.always_fences() {
             return None;
         }
 
@@ -105,7 +105,7 @@ impl<R: Runtime> Lock<R> {
     }
 
     pub(crate) fn is_on_cluster(&self) -> bool {
-        self.acquirer.support().is_cluster()
+        self.acquirer.is_cluster()
     }
 
     pub(crate) fn runtime(&self) -> &R {

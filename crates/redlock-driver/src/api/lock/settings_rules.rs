@@ -36,13 +36,13 @@ impl<R: Runtime> Lock<R> {
             self.check_several(resources)?;
         }
         if let Some(label) = &self.label {
-            self.acquirer.support().require_labels()?;
+            self.acquirer.require_labels()?;
             spec = spec.with_label(Arc::clone(label))?;
         }
 
         match &self.fencing {
             Some(fencing) => self.add_fencing(spec, fencing),
-            None if self.acquirer.support().always_fences() => always_fenced(spec, &self.acquirer),
+            None if self.acquirer.always_fences() => always_fenced(spec, &self.acquirer),
             None => Ok(spec),
         }
     }
@@ -53,14 +53,13 @@ impl<R: Runtime> Lock<R> {
         // the clock. The proposal is an extra of the command.
         let nodes = spec.nodes().len();
         let needs_extras = nodes > 1 || spec.config().fencing_by_clock();
-        if needs_extras && !self.acquirer.support().supports_extras() {
+        if needs_extras && !self.acquirer.supports_extras() {
             return Err(FencingUnsupported { nodes }.into());
         }
 
         // A shared counter needs a further script only to settle different numbers between nodes.
         if self.shares_counter && nodes > 1 {
             self.acquirer
-                .support()
                 .require_redis("shared_fencing on several nodes")?;
         }
         if self.shares_counter {
@@ -77,7 +76,7 @@ impl<R: Runtime> Lock<R> {
         // One script uses both keys, so on a cluster they must be in one slot.
         let resource_slot = hash_slot(self.resource.as_bytes());
         let fencing_slot = hash_slot(fencing.as_bytes());
-        if self.acquirer.support().is_cluster() && resource_slot != fencing_slot {
+        if self.acquirer.is_cluster() && resource_slot != fencing_slot {
             return Err(ConfigError::CrossSlot {
                 resource: self.resource.as_ref().into(),
                 resource_slot,
@@ -92,10 +91,10 @@ impl<R: Runtime> Lock<R> {
 
     /// Checks whether the nodes can lock all of these resources in one step.
     fn check_several(&self, resources: &[Arc<str>]) -> Result<(), ConfigError> {
-        if !self.acquirer.support().supports_several_resources() {
+        if !self.acquirer.supports_several_resources() {
             return Err(ConfigError::SeveralResourcesUnsupported);
         }
-        if !self.acquirer.support().is_cluster() {
+        if !self.acquirer.is_cluster() {
             return Ok(());
         }
 
@@ -128,7 +127,7 @@ pub(super) fn always_fenced(
     // Such a token does not follow the clock, so a lock that asks for that gets an error on etcd,
     // whose cluster is one node, and no token on other transports.
     if spec.config().fencing_by_clock() {
-        return if acquirer.support().refuses_fencing_by_clock() {
+        return if acquirer.refuses_fencing_by_clock() {
             Err(FencingUnsupported { nodes: 1 }.into())
         } else {
             Ok(spec)

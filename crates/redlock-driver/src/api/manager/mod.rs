@@ -6,7 +6,7 @@ mod for_cli;
 
 use std::fmt;
 use std::mem::DropGuard;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_channel::oneshot;
@@ -44,13 +44,7 @@ use crate::wait::Lines;
 /// See [`single`](Self::single), [`redlock`](Self::redlock) and [`lock`](Self::lock). The page of
 /// your adapter's `Manager` shows them with `close`.
 pub struct Manager<R> {
-    inner: Arc<ManagerInner<R>>,
-}
-
-struct ManagerInner<R> {
     acquirer: Arc<Acquirer<R>>,
-    /// The managers that are closed with this one.
-    dependents: Mutex<Vec<Weak<Context<R>>>>,
 }
 
 impl<R: Runtime> Manager<R> {
@@ -81,7 +75,7 @@ impl<R: Runtime> Manager<R> {
     // With any bound that accepts `&String` too, the compiler cannot infer the type of
     // `lock(name.as_ref())`.
     pub fn lock(&self, resource: impl Into<Arc<str>>) -> Lock<R> {
-        Lock::new(Arc::clone(&self.inner.acquirer), resource.into())
+        Lock::new(Arc::clone(&self.acquirer), resource.into())
     }
 
     /// Releases all leases, waits until their keys are deleted, and closes the connections.
@@ -133,7 +127,7 @@ impl<R: Runtime> Manager<R> {
     /// either limit, the acquire fails with [`ConfigError::TooMany`].
     pub fn lock_all(&self, resources: impl IntoIterator<Item: AsRef<str>>) -> Lock<R> {
         let resources = resources.into_iter().map(|name| name.as_ref().into());
-        Lock::for_all(Arc::clone(&self.inner.acquirer), resources.collect())
+        Lock::for_all(Arc::clone(&self.acquirer), resources.collect())
     }
 
     /// Makes a lock for one of these resources, whichever is free. Nothing is sent yet.
@@ -358,12 +352,7 @@ impl<R: Runtime> Manager<R> {
         let context = Arc::new(Context::new(runtime, nodes, counters));
         let acquirer = Arc::new(Acquirer::new(context, spec));
 
-        Ok(Self {
-            inner: Arc::new(ManagerInner {
-                acquirer,
-                dependents: Mutex::default(),
-            }),
-        })
+        Ok(Self { acquirer })
     }
 
     pub(crate) fn holder_reader(&self, key: Arc<str>) -> HolderReader<R> {
@@ -394,9 +383,9 @@ impl<R: Runtime> Manager<R> {
         // This begins to release the leases. Each future in `idle` resolves when the last lease of
         // one manager has ended.
         let mut idle = vec![self.context().leases.close()];
-        self.inner.acquirer.close();
+        self.acquirer.close();
 
-        let dependents = lock(&self.inner.dependents).clone();
+        let dependents = lock(&self.context().dependents).clone();
         // A dependent manager may send through one that was made earlier, so the latest is closed
         // first.
         let mut contexts: Vec<_> = dependents.iter().rev().filter_map(Weak::upgrade).collect();
@@ -479,7 +468,7 @@ impl<R: Runtime> Manager<R> {
 
     /// Closes `manager` together with this one.
     pub(crate) fn add_dependent(&self, manager: &Self) {
-        let mut dependents = lock(&self.inner.dependents);
+        let mut dependents = lock(&self.context().dependents);
         if dependents.len() == dependents.capacity() {
             dependents.retain(|context| context.strong_count() > 0);
             // With room for `left` more, the next clean-up comes only after that many additions.
@@ -519,7 +508,7 @@ impl<R: Runtime> Manager<R> {
     }
 
     pub(crate) fn acquirer(&self) -> &Acquirer<R> {
-        &self.inner.acquirer
+        &self.acquirer
     }
 
     fn context(&self) -> &Arc<Context<R>> {
@@ -540,14 +529,14 @@ fn stop<R: Runtime>(context: &Context<R>) {
 impl<R> Clone for Manager<R> {
     fn clone(&self) -> Self {
         Self {
-            inner: Arc::clone(&self.inner),
+            acquirer: Arc::clone(&self.acquirer),
         }
     }
 }
 
 impl<R> fmt::Debug for Manager<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let spec = self.inner.acquirer.defaults();
+        let spec = self.acquirer.defaults();
         f.debug_struct("Manager")
             .field("nodes", spec.nodes())
             .field("config", spec.config())

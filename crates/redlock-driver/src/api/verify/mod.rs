@@ -184,12 +184,11 @@ impl<R: Runtime> Manager<R> {
     fn trial_fences_by_clock(&self, trial: &Trial) -> Result<bool, FencingUnsupported> {
         let nodes = self.nodes();
         let unsupported = FencingUnsupported { nodes: nodes.len() };
-        let support = self.acquirer().support();
-        let refuses_clock = support.refuses_fencing_by_clock();
+        let refuses_clock = self.acquirer().refuses_fencing_by_clock();
 
         // On several nodes, the client always proposes a number, as an extra of its command.
         if nodes.len() > 1 {
-            if trial.has_fencing() && !support.supports_extras() {
+            if trial.has_fencing() && !self.acquirer().supports_extras() {
                 return Err(unsupported);
             }
             return Ok(!refuses_clock);
