@@ -222,7 +222,6 @@ fn new_waiter<R: Runtime>(lease: &LeaseInner<R>) -> Waiter<R> {
     let context = lease.context();
     Waiter::new(
         &context.runtime,
-        &context.nodes,
         &context.lines,
         awaited_resource(lease),
         lease.spec().config(),

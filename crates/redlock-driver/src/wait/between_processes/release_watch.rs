@@ -44,10 +44,6 @@ impl ReleaseWatch {
         }
     }
 
-    pub(super) const fn nodes(&self) -> &Arc<[Node]> {
-        &self.nodes
-    }
-
     pub(super) const fn key(&self) -> &Arc<str> {
         &self.key
     }

@@ -66,7 +66,6 @@ impl<R: Runtime> Waiter<R> {
     /// Prepares to wait for a key. Only the caller with the manager's permit joins the line.
     pub(crate) fn new(
         runtime: &R,
-        nodes: &Arc<[Node]>,
         lines: &Arc<Lines>,
         key: &Arc<str>,
         config: &Config,
@@ -83,7 +82,7 @@ impl<R: Runtime> Waiter<R> {
             operation_timeout: config.operation_timeout(),
             machine: WaitMachine::new(may_join, config, seed),
             place: None,
-            watch: ReleaseWatch::new(Arc::clone(nodes), Arc::clone(key), trigger),
+            watch: ReleaseWatch::new(Arc::clone(lines.nodes()), Arc::clone(key), trigger),
             sleep: KeptSleep::default(),
             line_node: None,
             repeat: None,
@@ -269,7 +268,7 @@ impl<R: Runtime> Waiter<R> {
 
     fn all_nodes(&self) -> Vec<NodeId> {
         (0..=u8::MAX)
-            .take(self.watch.nodes().len())
+            .take(self.lines.nodes().len())
             .map(NodeId::new)
             .collect()
     }
@@ -300,7 +299,7 @@ impl<R: Runtime> Waiter<R> {
     /// A transport that keeps a line is that of `redlock-etcd`, which misses none.
     fn has_reliable_watches(&self) -> bool {
         let is_reliable = |node: &Node| node.abilities().acts_like_redis;
-        self.has_place() || self.watch.nodes().iter().all(is_reliable)
+        self.has_place() || self.lines.nodes().iter().all(is_reliable)
     }
 
     /// Repeats the hints for a key that stays free, at intervals that double. After a split vote, a

@@ -19,7 +19,6 @@ use self::key::PoolKey;
 use self::search_rules::{AttemptResult, Candidate, Search};
 use self::shared::{CallerStep, PoolCaller};
 use self::task::Pool;
-use crate::node::Node;
 use crate::runtime::{Runtime, fork, lock, timeout};
 use crate::wait::between_processes::fairness_rules::Start;
 use crate::wait::between_processes::line::Lines;
@@ -27,7 +26,6 @@ use crate::wait::times::{MAX_WAIT_TO_LEAVE, retry_delay};
 
 /// The pools in which callers of one manager search.
 pub(crate) struct Pools {
-    nodes: Arc<[Node]>,
     lines: Arc<Lines>,
     pools: Mutex<BTreeMap<PoolId, UsedPool>>,
 }
@@ -50,9 +48,8 @@ struct PoolId {
 }
 
 impl Pools {
-    pub(crate) fn new(nodes: Arc<[Node]>, lines: Arc<Lines>) -> Self {
+    pub(crate) fn new(lines: Arc<Lines>) -> Self {
         Self {
-            nodes,
             lines,
             pools: Mutex::default(),
         }
@@ -76,9 +73,8 @@ impl Pools {
 
         let mut pools = lock(&self.pools);
         let used = pools.entry(id).or_insert_with(|| {
-            let nodes = Arc::clone(&self.nodes);
             let lines = Arc::clone(&self.lines);
-            let pool = Arc::new(Pool::new(key.clone(), nodes, lines, config, seed));
+            let pool = Arc::new(Pool::new(key.clone(), lines, config, seed));
 
             if let Some(Start::InLine(_)) = start {
                 pool.search().update(Search::start_in_line);

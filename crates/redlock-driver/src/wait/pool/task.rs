@@ -19,7 +19,6 @@ use super::key::{MAX_WATCHED, PoolKey};
 use super::line_rules::LineEvent;
 use super::search_rules::Search;
 use super::shared::{PoolPhase, SharedSearch};
-use crate::node::Node;
 use crate::request::{KeyState, KeyWatch};
 use crate::runtime::{Runtime, timeout};
 use crate::wait::between_processes::line::{Lines, Place};
@@ -28,7 +27,6 @@ use crate::wait::times::{BEHIND_POLL_INTERVAL, fallback_poll_interval, random_pa
 /// Resources of which each caller wants one, and the search among them.
 pub(super) struct Pool {
     key: PoolKey,
-    nodes: Arc<[Node]>,
     lines: Arc<Lines>,
     operation_timeout: Duration,
     retry_delay: Duration,
@@ -39,19 +37,12 @@ pub(super) struct Pool {
 
 impl Pool {
     /// Starts a search among the resources of `key`, which must not be empty.
-    pub(super) fn new(
-        key: PoolKey,
-        nodes: Arc<[Node]>,
-        lines: Arc<Lines>,
-        config: &Config,
-        seed: u64,
-    ) -> Self {
+    pub(super) fn new(key: PoolKey, lines: Arc<Lines>, config: &Config, seed: u64) -> Self {
         let retry_delay = retry_delay(config);
         let search = SharedSearch::new(Search::new(key.resources().len(), seed, retry_delay));
 
         Self {
             key,
-            nodes,
             lines,
             operation_timeout: config.operation_timeout(),
             retry_delay,
@@ -224,8 +215,9 @@ impl Pool {
     /// fewer than a majority of the nodes have a watch left.
     async fn watch(&self, runtime: &impl Runtime, index: usize) -> usize {
         let key = &self.key.resources()[index];
-        let quorum = quorum(self.nodes.len());
-        let watches = self.nodes.iter().filter_map(|node| node.watch(key));
+        let nodes = self.lines.nodes();
+        let quorum = quorum(nodes.len());
+        let watches = nodes.iter().filter_map(|node| node.watch(key));
         let mut watches: Vec<_> = watches.map(PoolWatch::new).collect();
         let mut reporting = None;
 

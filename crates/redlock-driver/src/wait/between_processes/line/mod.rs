@@ -25,9 +25,11 @@ use crate::runtime::{Runtime, RuntimeId, fork, is_same, lock, timeout};
 
 /// Chooses the node for each place of a manager, and runs a task for it.
 pub(crate) struct Lines {
+    /// In the order of the manager.
+    nodes: Arc<[Node]>,
     /// Sorted by name, so that all managers choose the same node, whatever the order of their
     /// lists.
-    nodes: Vec<LineNode>,
+    by_name: Vec<LineNode>,
     places: AtomicUsize,
     /// The runtime of each place of a pool. An entry lives as long as the task of its place.
     pool_places: Mutex<Vec<Weak<dyn Any + Send + Sync>>>,
@@ -52,22 +54,28 @@ enum Keys {
 
 impl Lines {
     /// Prepares the lines of a manager with these nodes.
-    pub(crate) fn new(nodes: &[Node]) -> Arc<Self> {
+    pub(crate) fn new(nodes: &Arc<[Node]>) -> Arc<Self> {
         let new = |(id, node): (u8, &Node)| LineNode {
             id: NodeId::new(id),
             node: node.clone(),
             avoid_until: Mutex::default(),
         };
-        let mut nodes: Vec<_> = (0..=u8::MAX).zip(nodes).map(new).collect();
+        let mut by_name: Vec<_> = (0..=u8::MAX).zip(nodes.iter()).map(new).collect();
         // All managers must choose the same node for a line, in whatever order they list the nodes.
-        nodes.sort_by(|one, other| one.node.name().cmp(other.node.name()));
+        by_name.sort_by(|one, other| one.node.name().cmp(other.node.name()));
 
         Arc::new(Self {
-            nodes,
+            nodes: Arc::clone(nodes),
+            by_name,
             places: AtomicUsize::new(0),
             pool_places: Mutex::default(),
             waiters: Arc::default(),
         })
+    }
+
+    /// Returns the nodes of the manager, in its order.
+    pub(in crate::wait) const fn nodes(&self) -> &Arc<[Node]> {
+        &self.nodes
     }
 
     /// Joins the line for a key. If its node fails, the place moves to the end of the line at the
@@ -145,8 +153,8 @@ impl Lines {
         positions: &mut PositionSender,
     ) {
         // The key chooses the first node, which spreads the lines over the nodes.
-        let first = usize::from(hash_slot(key.as_bytes())) % self.nodes.len().max(1);
-        let (before_first, from_first) = self.nodes.split_at(first);
+        let first = usize::from(hash_slot(key.as_bytes())) % self.by_name.len().max(1);
+        let (before_first, from_first) = self.by_name.split_at(first);
 
         for node in from_first.iter().chain(before_first) {
             if positions.is_dropped() || node.is_avoided(runtime.now(), key) {
