@@ -1,10 +1,8 @@
 //! One lease, as its handle, its connections and the timer share it.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::task::{Context as TaskContext, Poll};
+use std::task::Waker;
 
-use futures_util::task::AtomicWaker;
 use redlock_core::{Error, Instant, LeaseMachine, LeaseSpec, NodeId};
 
 use super::observe::log;
@@ -14,7 +12,7 @@ use super::registry::Context;
 use super::state::LockedLease;
 use super::unsent_deletes::UnsentId;
 use crate::request::RequestId;
-use crate::runtime::{Runtime, TimerDriver, TimerKey, lock};
+use crate::runtime::{ChangeSignal, Runtime, TimerDriver, TimerKey, lock};
 use crate::wait::{SeriesId, Start, Turn};
 
 /// The state machine of a lease behind a mutex, and the futures that wait for its events.
@@ -29,10 +27,8 @@ pub(crate) struct LeaseInner<R> {
     timer_key: OnceLock<TimerKey>,
     spec: LeaseSpec,
     state: Mutex<LockedLease>,
-    /// Whether the lease has changed since its wait task last asked. Set before `watcher` is woken.
-    changed: AtomicBool,
-    /// The waker of the task that the lease has while it waits.
-    watcher: AtomicWaker,
+    /// Tells the task that the lease has while it waits.
+    changed: ChangeSignal,
 }
 
 impl<R: Runtime> LeaseInner<R> {
@@ -58,8 +54,7 @@ impl<R: Runtime> LeaseInner<R> {
             timer_key: OnceLock::new(),
             spec: machine.spec().clone(),
             state: Mutex::new(LockedLease::new(&context, machine, turn, start, logged)),
-            changed: AtomicBool::new(false),
-            watcher: AtomicWaker::new(),
+            changed: ChangeSignal::default(),
             context,
         })
     }
@@ -108,20 +103,13 @@ impl<R: Runtime> LeaseInner<R> {
 
     /// Wakes the task that the lease has while it waits.
     pub(crate) fn notify_watcher(&self) {
-        self.changed.store(true, Ordering::Release);
-        self.watcher.wake();
+        self.changed.set();
     }
 
-    /// Waits for the next call of [`notify_watcher`](Self::notify_watcher).
-    pub(super) fn poll_changed(&self, cx: &TaskContext<'_>) -> Poll<()> {
-        self.watcher.register(cx.waker());
-
-        let has_changed = self.changed.swap(false, Ordering::AcqRel);
-        if has_changed {
-            Poll::Ready(())
-        } else {
-            Poll::Pending
-        }
+    /// Returns whether [`notify_watcher`](Self::notify_watcher) was called since the last time. Its
+    /// next call wakes `waker`.
+    pub(super) fn take_change(&self, waker: &Waker) -> bool {
+        self.changed.take(waker)
     }
 
     /// Wakes the calls that wait for the deletes of this lease, if it is listed under `id`.

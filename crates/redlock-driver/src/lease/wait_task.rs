@@ -129,7 +129,7 @@ impl<'a, R: Runtime> WaitTask<'a, R> {
 
     /// Returns the next advice of the waiter, or `None` if the lease has changed before.
     fn poll_advice(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Option<Advice>> {
-        if self.lease.poll_changed(cx).is_ready() {
+        if self.lease.take_change(cx.waker()) {
             return Poll::Ready(None);
         }
 

@@ -4,7 +4,7 @@ use std::task::{Context, Poll, ready};
 
 use redlock_core::Instant;
 
-use super::BoxFuture;
+use super::{BoxFuture, Runtime, timeout};
 
 /// Keeps a sleep between polls, with the instant for which it was made.
 #[derive(Default)]
@@ -24,5 +24,23 @@ impl KeptSleep {
         ready!(sleep.as_mut().poll(cx));
         self.0 = None;
         Poll::Ready(())
+    }
+
+    /// Polls a sleep that lasts until the clock of `runtime` has reached `end`.
+    pub(crate) fn poll_until(
+        &mut self,
+        runtime: &impl Runtime,
+        end: Instant,
+        cx: &mut Context<'_>,
+    ) -> Poll<()> {
+        self.poll(end, cx, || {
+            let runtime = runtime.clone();
+            async move { timeout::sleep_until(&runtime, end).await }
+        })
+    }
+
+    /// Returns the instant for which the sleep was made.
+    pub(crate) fn end(&self) -> Option<Instant> {
+        self.0.as_ref().map(|(end, _)| *end)
     }
 }

@@ -1,12 +1,14 @@
 //! Helpers for shared state and tasks: a lock without poisoning, a guard that wakes tasks, and
-//! a cancel signal.
+//! signals.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
 use futures_channel::oneshot;
 use futures_util::FutureExt;
 use futures_util::future::Shared;
+use futures_util::task::AtomicWaker;
 use redlock_core::Instant;
 
 /// Reads the clock of a runtime.
@@ -39,6 +41,28 @@ impl FromIterator<Waker> for WakeOnDrop {
 impl Drop for WakeOnDrop {
     fn drop(&mut self) {
         self.0.drain(..).for_each(Waker::wake);
+    }
+}
+
+/// Tells one task that something has changed.
+#[derive(Default)]
+pub(crate) struct ChangeSignal {
+    /// It is set before the task is woken.
+    is_set: AtomicBool,
+    waker: AtomicWaker,
+}
+
+impl ChangeSignal {
+    #[inline]
+    pub(crate) fn set(&self) {
+        self.is_set.store(true, Ordering::Release);
+        self.waker.wake();
+    }
+
+    /// Returns whether the signal was set since the last call. The next change wakes `waker`.
+    pub(crate) fn take(&self, waker: &Waker) -> bool {
+        self.waker.register(waker);
+        self.is_set.swap(false, Ordering::AcqRel)
     }
 }
 

@@ -9,7 +9,6 @@
 use std::any::Any;
 use std::future::poll_fn;
 use std::mem;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Poll, Waker};
 
@@ -19,7 +18,7 @@ use redlock_core::{Cause, Instant};
 use super::rules::primary::SentinelMachine;
 use super::rules::{Primary, SentinelQuery, View};
 use super::warnings::Warnings;
-use crate::runtime::lock;
+use crate::runtime::{ChangeSignal, lock};
 
 /// What the sentinels have said to one runtime. A task asks them for as long as the group has
 /// members.
@@ -45,22 +44,16 @@ struct GroupState {
 
 /// What the group knows of one member.
 struct MemberState {
-    signal: Arc<Signal>,
+    /// Tells the member that the view has changed.
+    signal: Arc<ChangeSignal>,
     /// The time of the latest reply of the primary for which the member awaits reports.
     uncovered_reply_at: Option<Instant>,
-}
-
-/// Tells a member that the view has changed.
-#[derive(Default)]
-struct Signal {
-    is_set: AtomicBool,
-    waker: AtomicWaker,
 }
 
 /// Keeps the task of a group running, and gets its views.
 pub(crate) struct Member {
     group: Arc<Group>,
-    signal: Arc<Signal>,
+    signal: Arc<ChangeSignal>,
 }
 
 impl Group {
@@ -70,7 +63,7 @@ impl Group {
         runtime: Option<Box<dyn Any + Send + Sync>>,
         machine: SentinelMachine,
     ) -> (Arc<Self>, Member) {
-        let signal = Arc::<Signal>::default();
+        let signal = Arc::<ChangeSignal>::default();
         let state = GroupState {
             machine,
             members: vec![MemberState::new(&signal)],
@@ -94,10 +87,8 @@ impl Group {
         }
 
         // The group has a view already, which the new member has yet to read.
-        let signal = Arc::new(Signal {
-            is_set: AtomicBool::new(true),
-            ..Signal::default()
-        });
+        let signal = Arc::<ChangeSignal>::default();
+        signal.set();
         state.members.push(MemberState::new(&signal));
         drop(state);
 
@@ -202,8 +193,7 @@ impl Group {
 impl Member {
     /// Returns `Ready` once for each change of the view that concerns this member.
     pub(crate) fn poll_change(&self, waker: &Waker) -> Poll<()> {
-        self.signal.waker.register(waker);
-        if self.signal.is_set.swap(false, Ordering::AcqRel) {
+        if self.signal.take(waker) {
             Poll::Ready(())
         } else {
             Poll::Pending
@@ -290,7 +280,7 @@ impl Drop for Member {
 
 impl GroupState {
     /// Stores the next view, and returns the signals of the members that it concerns.
-    fn update_view(&mut self, now: Instant) -> Vec<Arc<Signal>> {
+    fn update_view(&mut self, now: Instant) -> Vec<Arc<ChangeSignal>> {
         let next = self.machine.update_view(now);
         let concerns_all = concerns_all_members(&self.view, &next);
         let has_cover_changed = next.covered_until != self.view.covered_until;
@@ -307,7 +297,7 @@ impl GroupState {
         concerned
     }
 
-    fn member_mut(&mut self, signal: &Arc<Signal>) -> Option<&mut MemberState> {
+    fn member_mut(&mut self, signal: &Arc<ChangeSignal>) -> Option<&mut MemberState> {
         self.members
             .iter_mut()
             .find(|member| Arc::ptr_eq(&member.signal, signal))
@@ -315,18 +305,11 @@ impl GroupState {
 }
 
 impl MemberState {
-    fn new(signal: &Arc<Signal>) -> Self {
+    fn new(signal: &Arc<ChangeSignal>) -> Self {
         Self {
             signal: Arc::clone(signal),
             uncovered_reply_at: None,
         }
-    }
-}
-
-impl Signal {
-    fn set(&self) {
-        self.is_set.store(true, Ordering::Release);
-        self.waker.wake();
     }
 }
 

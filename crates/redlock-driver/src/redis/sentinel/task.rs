@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, Either, select};
+use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use redlock_core::{Cause, Instant};
@@ -29,14 +29,14 @@ use crate::log_target;
 use crate::redis::connect::server::Server;
 use crate::redis::connect::{Attempt, DIAL_TIMEOUT, OnDnsFailure, Progress, backoff, within};
 use crate::redis::socket::{Connect, PushSender};
-use crate::runtime::{Runtime, lock, random_seed, timeout};
+use crate::runtime::{KeptSleep, Runtime, lock, random_seed, timeout};
 
 /// Runs one [`Follower`] for each sentinel, and the machine's timer, until the group has no
 /// members.
 pub(super) async fn follow<R: Connect>(runtime: &R, sentinels: &Sentinels, group: &Arc<Group>) {
     let settings = &Mutex::default();
     let mut followers = BTreeMap::new();
-    let mut timer = MovableSleep::default();
+    let mut timer = KeptSleep::default();
 
     poll_fn(|cx| {
         group.register_task(cx.waker());
@@ -74,20 +74,20 @@ fn followed_addresses(group: &Group) -> Vec<(usize, Option<Peer>)> {
 }
 
 /// Updates the view if a timeout of the machine is due, and sets the timer for the next one.
-fn poll_timeout<'a>(
-    runtime: &'a impl Runtime,
+fn poll_timeout(
+    runtime: &impl Runtime,
     group: &Group,
-    timer: &mut MovableSleep<'a>,
+    timer: &mut KeptSleep,
     cx: &mut Context<'_>,
 ) {
     // The machine names only timeouts after `now`, so one that is due must be handled first.
     let now = runtime.now();
-    if timer.deadline().is_some_and(|due| due <= now) {
+    if timer.end().is_some_and(|due| due <= now) {
         group.refresh(now);
     }
 
     let next_timeout = group.read(|machine| machine.next_timeout(now));
-    if timer.poll(runtime, next_timeout, cx).is_ready() {
+    if poll_timer(runtime, timer, next_timeout, cx).is_ready() {
         // This wakes the task, whose next poll sets the timer again.
         group.refresh(runtime.now());
     }
@@ -254,7 +254,7 @@ impl<R: Connect> Follower<'_, R> {
         } = *self;
         let mut queries = FuturesUnordered::new();
         let mut replacement = None;
-        let mut timer = MovableSleep::default();
+        let mut timer = KeptSleep::default();
         let mut min_round_trip = QUERY_INTERVAL;
 
         poll_fn(|cx| {
@@ -286,7 +286,7 @@ impl<R: Connect> Follower<'_, R> {
                     return Poll::Pending;
                 }
                 let due_at = group.read(|machine| machine.next_query(key, opened.is_subscribed));
-                ready!(timer.poll(runtime, due_at, cx));
+                ready!(poll_timer(runtime, &mut timer, due_at, cx));
 
                 let asked_at = runtime.now();
                 let query = group.begin_query(asked_at, key);
@@ -414,44 +414,21 @@ impl<R: Connect> Follower<'_, R> {
     }
 }
 
-/// A sleep whose deadline may change.
-#[derive(Default)]
-struct MovableSleep<'a>(Option<RunningSleep<'a>>);
-
-struct RunningSleep<'a> {
-    deadline: Instant,
-    future: BoxFuture<'a, ()>,
-}
-
-impl<'a> MovableSleep<'a> {
-    fn deadline(&self) -> Option<Instant> {
-        self.0.as_ref().map(|sleep| sleep.deadline)
+/// Moves the timer to `deadline`, and returns `Ready` if that has come. `None` never comes.
+fn poll_timer(
+    runtime: &impl Runtime,
+    timer: &mut KeptSleep,
+    deadline: Option<Instant>,
+    cx: &mut Context<'_>,
+) -> Poll<()> {
+    if let Some(end) = deadline
+        && runtime.now() < end
+    {
+        return timer.poll_until(runtime, end, cx);
     }
 
-    /// Moves the sleep to `deadline`, and returns `Ready` if that has come. `None` never comes.
-    fn poll(
-        &mut self,
-        runtime: &'a impl Runtime,
-        deadline: Option<Instant>,
-        cx: &mut Context<'_>,
-    ) -> Poll<()> {
-        if self.deadline() != deadline {
-            self.0 = deadline.map(|deadline| RunningSleep {
-                deadline,
-                future: timeout::sleep_until(runtime, deadline).boxed(),
-            });
-        }
-
-        let Some(sleep) = &mut self.0 else {
-            return Poll::Pending;
-        };
-        if runtime.now() < sleep.deadline {
-            ready!(sleep.future.poll_unpin(cx));
-        }
-
-        self.0 = None;
-        Poll::Ready(())
-    }
+    *timer = KeptSleep::default();
+    deadline.map_or(Poll::Pending, |_| Poll::Ready(()))
 }
 
 /// Sleeps for `span` of the time in which this runtime runs its tasks.

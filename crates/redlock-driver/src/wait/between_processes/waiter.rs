@@ -19,7 +19,7 @@ use super::line::{Lines, Place};
 use super::node_watch::Trigger;
 use super::release_watch::ReleaseWatch;
 use crate::node::Node;
-use crate::runtime::{KeptSleep, Runtime, random_seed, timeout};
+use crate::runtime::{KeptSleep, Runtime, random_seed};
 use crate::wait::times::MOMENT;
 
 /// Carries out the steps of a [`WaitMachine`]. It must be polled within a task of the runtime.
@@ -277,7 +277,7 @@ impl<R: Runtime> Waiter<R> {
         // The caller cannot act on a change during the pause, and the key may change again by its
         // end.
         self.watch.pause();
-        self.poll_sleep(end, cx)
+        self.sleep.poll_until(&self.runtime, end, cx)
     }
 
     /// Watches the nodes that refused the last attempt, and returns hints for them.
@@ -320,7 +320,7 @@ impl<R: Runtime> Waiter<R> {
             first_at: now,
             next_at: now.saturating_add(MIN_HINT_INTERVAL),
         });
-        ready!(self.poll_sleep(next_at, cx));
+        ready!(self.sleep.poll_until(&self.runtime, next_at, cx));
 
         // Waiting again for as long as the key has been free doubles the interval.
         let interval = next_at.saturating_since(first_at).min(MAX_HINT_INTERVAL);
@@ -329,13 +329,5 @@ impl<R: Runtime> Waiter<R> {
             next_at: now.saturating_add(interval),
         });
         Poll::Ready(free)
-    }
-
-    /// Sleeps until `end`. A timer for another instant is replaced.
-    fn poll_sleep(&mut self, end: Instant, cx: &mut Context<'_>) -> Poll<()> {
-        self.sleep.poll(end, cx, || {
-            let runtime = self.runtime.clone();
-            async move { timeout::sleep_until(&runtime, end).await }
-        })
     }
 }
