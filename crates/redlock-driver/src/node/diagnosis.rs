@@ -27,7 +27,7 @@ impl Node {
     pub fn explain_query_timeout(&self, key: Option<&str>, mut cause: Cause) -> Cause {
         if cause.kind() == CauseKind::Timeout
             && let Some(endpoint) = self.usable_endpoint()
-            && let Some(QueryDial::Unfinished(steps)) = endpoint.last_query_dial().take()
+            && let Some(QueryDial::Unfinished(steps)) = endpoint.settings().take_query_dial()
             && let Some(step) = steps.last()
         {
             cause = Problem::StillConnecting
@@ -41,7 +41,7 @@ impl Node {
     /// Returns how long the connection for a query has taken that has just been opened, and the
     /// times of its slow steps.
     pub(crate) fn time_to_connect(&self) -> Option<(Duration, String)> {
-        let dial = self.usable_endpoint()?.last_query_dial().take()?;
+        let dial = self.usable_endpoint()?.settings().take_query_dial()?;
         let steps = dial.steps();
         Some((steps.total(), steps.to_string()))
     }

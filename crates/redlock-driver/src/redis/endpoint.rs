@@ -6,16 +6,16 @@ use std::sync::Arc;
 use redlock_core::{Cause, Party};
 
 use super::cluster::Members;
+use super::connect::Purpose;
 use super::connect::dial::Attempt;
 use super::connect::server::Server;
 use super::connect::url::is_tls;
-use super::connect::{LastQueryDial, Purpose};
 use super::sentinel::Sentinels;
 use crate::redis::slot_rules::hash_slot;
 use crate::redis::socket::Connect;
 
 /// The server to which a node opens its connections.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) enum Endpoint {
     /// A server with a known address.
     Server(Arc<Server>),
@@ -84,10 +84,6 @@ impl Endpoint {
         server
             .host_and_port()
             .map(|(host, port)| ((host.to_owned(), port), is_tls(server.client())))
-    }
-
-    pub(crate) fn last_query_dial(&self) -> &LastQueryDial {
-        self.settings().last_query_dial()
     }
 
     pub(crate) fn settings(&self) -> &Server {

@@ -83,7 +83,7 @@ mod tests {
     use crate::node::Node;
 
     fn refusal(node: SentinelNode) -> String {
-        node.resolve().unwrap_err().to_string()
+        node.resolve().map(drop).unwrap_err().to_string()
     }
 
     #[test]

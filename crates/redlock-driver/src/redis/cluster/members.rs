@@ -25,7 +25,6 @@ use crate::redis::socket::{Connect, Connection as _};
 use crate::runtime::{Runtime, lock, random_seed, timeout};
 
 /// The members of one cluster. The nodes of a manager, of its queues and of `verify` share them.
-#[derive(Debug)]
 pub(crate) struct Members {
     /// The addresses in the URL, sorted.
     seeds: Vec<Arc<str>>,

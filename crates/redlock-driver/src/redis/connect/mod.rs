@@ -15,7 +15,7 @@ pub(crate) use self::dial::{Attempt, OnDnsFailure, Progress, backoff, no_connect
 pub use self::dial::{CONNECT_TIMEOUT, DIAL_TIMEOUT, Resolved, Resolver};
 pub(crate) use self::purpose::Purpose;
 pub(crate) use self::queries::{call, query_info, query_run_id};
-pub(crate) use self::query_dial::{LastQueryDial, QueryDial};
+pub(crate) use self::query_dial::QueryDial;
 pub(crate) use self::server::Server;
 pub(crate) use self::survey::{query_at_once, query_each_address};
 pub(crate) use self::tls::probe::{speaks_resp, speaks_tls};

@@ -4,9 +4,8 @@
 //! so that a timeout can name the slow one. A *route* gives the runtime the resolved addresses.
 
 use std::borrow::Cow;
-use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use redis::{Client, ConnectionAddr, RedisError, RedisResult, StreamingCredentialsProvider, Value};
 use redlock_core::{Cause, CauseKind, ConnectStep, Problem};
@@ -14,13 +13,14 @@ use redlock_core::{Cause, CauseKind, ConnectStep, Problem};
 use super::credentials::Login;
 use super::dial::{Attempt, Path, Resolver, without_panic};
 use super::purpose::Purpose;
-use super::query_dial::LastQueryDial;
+use super::query_dial::QueryDial;
 #[cfg(feature = "certificates")]
 use super::tls::Certificates;
 use super::tls::{OtherNames, is_for_another_name};
 use super::url::{client_at, is_tls, node_name, settings_of, with_settings};
 use crate::redis::codec;
 use crate::redis::socket::{Connect, Route};
+use crate::runtime::lock;
 
 /// One server: its address, and perhaps providers of credentials and certificates. Clones share
 /// their state.
@@ -32,7 +32,7 @@ pub(crate) struct Server {
     pub(crate) certificates: Option<Arc<Certificates>>,
     other_names: OtherNames,
     resolver: Arc<Resolver>,
-    last_query_dial: Arc<LastQueryDial>,
+    last_query_dial: Arc<Mutex<Option<QueryDial>>>,
 }
 
 impl Server {
@@ -90,8 +90,13 @@ impl Server {
         &self.client
     }
 
-    pub(in crate::redis) fn last_query_dial(&self) -> &LastQueryDial {
-        &self.last_query_dial
+    /// Keeps the last dial for a query to this server or its clones, until a caller takes it.
+    pub(in crate::redis) fn set_query_dial(&self, dial: QueryDial) {
+        *lock(&self.last_query_dial) = Some(dial);
+    }
+
+    pub(crate) fn take_query_dial(&self) -> Option<QueryDial> {
+        lock(&self.last_query_dial).take()
     }
 
     /// Returns the host and the port, unless the server has a Unix socket.
@@ -321,15 +326,6 @@ impl From<Client> for Server {
             resolver: Arc::default(),
             last_query_dial: Arc::default(),
         }
-    }
-}
-
-impl fmt::Debug for Server {
-    /// Shows only the address, because the client may have a password.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Server")
-            .field(&node_name(&self.client))
-            .finish()
     }
 }
 

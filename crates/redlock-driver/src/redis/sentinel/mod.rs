@@ -20,7 +20,6 @@ mod warnings;
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::mem::DropGuard;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -371,12 +370,6 @@ async fn wait_for_view(
         if changed.is_none() {
             return view;
         }
-    }
-}
-
-impl fmt::Debug for Sentinels {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Sentinels").field(&self.name()).finish()
     }
 }
 

@@ -113,9 +113,9 @@ impl<R: Connect> ManagedConnection<R> {
                 runtime, endpoint, ..
             } = &*shared;
             let progress = Progress::default();
-            let last_dial = endpoint.last_query_dial();
+            let record = |dial| endpoint.settings().set_query_dial(dial);
             let steps = || progress.steps(runtime.now());
-            let dropped = DropGuard::new((), |()| last_dial.set(QueryDial::Unfinished(steps())));
+            let dropped = DropGuard::new((), |()| record(QueryDial::Unfinished(steps())));
 
             let connect = |attempt| async move {
                 endpoint.connect(runtime, &attempt, Purpose::Requests).await
@@ -125,7 +125,7 @@ impl<R: Connect> ManagedConnection<R> {
 
             // A failed dial is explained by its own cause.
             if connected.is_ok() {
-                last_dial.set(QueryDial::Connected(steps()));
+                record(QueryDial::Connected(steps()));
             }
             connected
         }

@@ -37,7 +37,7 @@ pub(crate) struct SentinelState<S> {
 impl<S> SentinelState<S> {
     pub(super) fn new() -> Self {
         Self {
-            failover: FailoverState::new(),
+            failover: FailoverState::default(),
             evidence: Evidence::new(),
         }
     }

@@ -14,6 +14,7 @@ use crate::request::NodeState;
 ///
 /// After the first verdict, each change of the term or the primary is a [`ViewChange::Failover`].
 /// So all connections of the node were opened in the term of the last view.
+#[derive(Default)]
 pub(crate) struct FailoverState {
     view: View,
     /// When the view was taken.
@@ -41,21 +42,11 @@ pub(crate) enum ViewChange {
 }
 
 impl FailoverState {
-    pub(crate) fn new() -> Self {
-        Self {
-            view: View::default(),
-            viewed_at: Instant::EPOCH,
-            has_term: false,
-            primary: None,
-            finished_at: None,
-        }
-    }
-
     /// Forgets all but the primary, because later terms cannot be compared with earlier ones.
     pub(crate) fn forget_views(&mut self) {
         *self = Self {
             primary: self.primary.take(),
-            ..Self::new()
+            ..Self::default()
         };
     }
 
@@ -177,7 +168,7 @@ mod tests {
     #[test]
     fn node_leaves_its_primary_after_each_sign_of_a_failover() {
         let failover = |has_moved| ViewChange::Failover { has_moved };
-        let mut state = FailoverState::new();
+        let mut state = FailoverState::default();
 
         for (verdict, term, expected) in [
             (SentinelVerdict::Undecided, 3, ViewChange::None),
@@ -198,7 +189,7 @@ mod tests {
     #[test]
     fn failover_counts_until_a_span_after_its_end() {
         let span = Duration::from_secs(2);
-        let mut state = FailoverState::new();
+        let mut state = FailoverState::default();
         state.on_view(at(0), &view(SentinelVerdict::Failover, 1));
         assert!(state.had_failover(at(9), span, &NodeState::Connected));
 
@@ -211,7 +202,7 @@ mod tests {
     fn failover_between_two_views_counts_from_the_second() {
         let span = Duration::from_secs(2);
         for (port, term, expected) in [(1, 1, false), (2, 1, true), (1, 2, true)] {
-            let mut state = FailoverState::new();
+            let mut state = FailoverState::default();
             state.on_view(at(0), &view(primary(1), 1));
             state.on_view(at(10), &view(primary(port), term));
 
@@ -226,7 +217,7 @@ mod tests {
             promoted_for: Some(Duration::from_secs(3)),
             ..view(primary(1), 0)
         };
-        let mut state = FailoverState::new();
+        let mut state = FailoverState::default();
         state.on_view(at(10), &promoted);
 
         let span = Duration::from_secs(5);
@@ -238,7 +229,7 @@ mod tests {
     fn node_that_forgets_its_views_compares_only_the_primary() {
         let moved = ViewChange::Failover { has_moved: true };
         for (port, expected) in [(1, ViewChange::Verdict), (2, moved)] {
-            let mut state = FailoverState::new();
+            let mut state = FailoverState::default();
             state.on_view(at(0), &view(primary(1), 5));
             assert_eq!(state.view().term, 5);
 
