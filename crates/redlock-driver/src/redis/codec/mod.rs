@@ -27,7 +27,7 @@ pub(crate) use self::info::{InfoFields, RUN_ID, UPTIME, address_name, sentinel_c
 pub(crate) use self::mark::Mark;
 pub(super) use self::negotiation::{NOT_EXECUTED, Next, SyntaxNegotiation};
 pub use self::packed::PackedPipeline;
-pub(super) use self::rejection::is_transient;
+pub(super) use self::rejection::{has_transient_code, is_transient};
 pub(crate) use self::replication_ids::ReplicationIds;
 pub(crate) use self::reply::from_value as reply;
 pub(crate) use self::server_state::{

@@ -12,6 +12,7 @@ use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Reply, ServerError};
 
 use super::encode::{encode, encode_joined};
 use super::info::{monitored, sentinel_cause};
+use super::mark::Mark;
 use super::native_delete::NativeDelete;
 use super::packed::PackedPipeline;
 use super::rejection::{Rejection, is_about_key};
@@ -100,7 +101,7 @@ impl SyntaxNegotiation {
         let was_missing = self
             .rejected
             .as_ref()
-            .is_some_and(|rejected| is_missing_script(&rejected.reply));
+            .is_some_and(|rejected| Mark::is_missing_in(&rejected.reply));
         // The digest gets only one more try, or a server that keeps no scripts would cause a loop.
         let may_retry_digest = was_missing && !self.has_followed_text;
 
@@ -221,7 +222,7 @@ impl SyntaxNegotiation {
         rejected: Rejected,
     ) -> Next {
         let fault = rejected.fault();
-        let needs_text = syntax == Syntax::EvalSha && is_missing_script(&rejected.reply);
+        let needs_text = syntax == Syntax::EvalSha && Mark::is_missing_in(&rejected.reply);
         self.tried.insert(syntax);
 
         let says_more = self
@@ -426,10 +427,6 @@ impl Rejected {
 
 /// The fault of a command that the server has answered without a change.
 pub(crate) const NOT_EXECUTED: Fault = Fault::NotExecuted(Cause::new(CauseKind::Rejected));
-
-fn is_missing_script(reply: &Reply) -> bool {
-    matches!(reply, Reply::Error(error) if ErrorClass::of(error.code()) == ErrorClass::NoScript)
-}
 
 /// Returns whether, and how, the reply to a first acquire or to its delete rejects the syntax.
 fn first_acquire_rejection(reply: &Result<Reply, Fault>) -> Option<Rejection> {

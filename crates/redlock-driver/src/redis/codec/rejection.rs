@@ -66,15 +66,19 @@ pub(crate) fn is_about_key(message: &str) -> bool {
 
 /// Whether the server cannot write at the moment, and may later.
 pub(crate) fn is_transient(error: &ServerError) -> bool {
-    let has_transient_code = matches!(
+    has_transient_code(error) || is_from_proxy(error) || begins(error.message(), MAX_CLIENTS)
+}
+
+/// Whether the code of an error alone shows that it is [transient](is_transient).
+pub(crate) fn has_transient_code(error: &ServerError) -> bool {
+    matches!(
         ErrorClass::of(error.code()),
         ErrorClass::Unavailable
             | ErrorClass::Passing
             | ErrorClass::Redirect
             | ErrorClass::Replica
             | ErrorClass::NoLogin
-    );
-    has_transient_code || is_from_proxy(error) || begins(error.message(), MAX_CLIENTS)
+    )
 }
 
 /// Whether a proxy says that it has lost the server behind it, or has none. The command may have

@@ -14,7 +14,9 @@ use redlock_core::{ErrorClass, Fault, Reply, ServerError};
 use super::batch::UNEXPECTED;
 use super::entry::{Entry, JoinedPlace, ReplyPlace};
 use super::joined_scripts::{self, pack_alone};
-use crate::redis::codec::{Capabilities, NOT_EXECUTED, Next, PackedPipeline, begin_script};
+use crate::redis::codec::{
+    Capabilities, NOT_EXECUTED, Next, PackedPipeline, begin_script, has_transient_code,
+};
 use crate::request::description::{DELETE, Description, Syntax};
 use crate::request::script_fault;
 
@@ -152,15 +154,7 @@ pub(super) fn read<S>(
 
 /// Returns false for the errors that a single delete gets as well.
 fn may_be_caused_by_joining(error: &ServerError) -> bool {
-    !matches!(
-        ErrorClass::of(error.code()),
-        ErrorClass::NoScript
-            | ErrorClass::Unavailable
-            | ErrorClass::Passing
-            | ErrorClass::Redirect
-            | ErrorClass::Replica
-            | ErrorClass::NoLogin
-    )
+    ErrorClass::of(error.code()) != ErrorClass::NoScript && !has_transient_code(error)
 }
 
 /// Keeps of an error only whether the script may have run. Its text may have the tokens of other
