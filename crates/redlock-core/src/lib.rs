@@ -80,6 +80,7 @@ mod config;
 mod error;
 mod holder;
 mod id;
+mod ignored_by_eq;
 mod lease;
 mod memory;
 mod quarantine;

@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use super::settings::{Store, check_ttl, guard_for};
 use crate::config::{Config, ConfigError, DriftFactor, Renewal, Ttl};
+use crate::ignored_by_eq::IgnoredByEq;
 use crate::restart_guard::RestartGuard;
 
 const MIN_DURATION: Duration = Duration::from_millis(1);
@@ -316,7 +317,7 @@ impl ConfigBuilder {
             allow_eviction: self.allow_eviction,
             wake_on_release: self.wake_on_release,
             fencing_by_clock: self.fencing_by_clock,
-            store: Store::Redis,
+            store: IgnoredByEq(Store::Redis),
         })
     }
 }

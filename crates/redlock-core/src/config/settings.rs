@@ -1,10 +1,10 @@
 //! Contains the checked settings.
 
-use core::hash::{Hash, Hasher};
 use core::num::NonZeroU32;
 use core::time::Duration;
 
 use crate::config::{ConfigError, DriftFactor, Ttl};
+use crate::ignored_by_eq::IgnoredByEq;
 
 const DEFAULT_TTL: Ttl = Ttl::from_millis(30_000).unwrap();
 const DEFAULT_ATTEMPTS: NonZeroU32 = NonZeroU32::new(3).unwrap();
@@ -43,13 +43,13 @@ pub struct Config {
     pub(super) allow_eviction: bool,
     pub(super) wake_on_release: bool,
     pub(super) fencing_by_clock: Option<bool>,
-    pub(super) store: Store,
+    /// This is no setting, so a manager's `Config` equals the one that it was given.
+    pub(super) store: IgnoredByEq<Store>,
 }
 
-/// The kind of nodes, which decides the defaults of `operation_timeout` and `fencing_by_clock`. It
-/// is no setting, so all its values are equal: a manager's `Config` equals the one that it was
-/// given. For the driver, and not part of the API.
-#[derive(Clone, Copy, Debug, Eq)]
+/// The kind of nodes, which decides the defaults of `operation_timeout` and `fencing_by_clock`.
+/// For the driver, and not part of the API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Store {
     /// Nodes that take the fencing numbers that a client proposes.
@@ -58,16 +58,6 @@ pub enum Store {
     Etcd,
     /// A transport that chooses its fencing numbers by itself is among the nodes.
     WithoutProposals,
-}
-
-impl PartialEq for Store {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl Hash for Store {
-    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 /// Whether and how often a held lease is renewed automatically. A duration converts into
@@ -128,7 +118,7 @@ impl Config {
         const MAX_DEFAULT_ON_ETCD: Duration = Duration::from_secs(2);
         const MIN: Duration = Duration::from_millis(1);
 
-        let max = match self.store {
+        let max = match self.store.0 {
             Store::Etcd => MAX_DEFAULT_ON_ETCD,
             Store::Redis | Store::WithoutProposals => MAX_DEFAULT,
         };
@@ -140,7 +130,7 @@ impl Config {
     #[doc(hidden)]
     #[must_use]
     pub const fn for_store(mut self, store: Store) -> Self {
-        self.store = store;
+        self.store.0 = store;
         self
     }
 
@@ -251,7 +241,7 @@ impl Config {
     pub const fn fencing_by_clock(&self) -> bool {
         match self.fencing_by_clock {
             Some(by_clock) => by_clock,
-            None => matches!(self.store, Store::Redis),
+            None => matches!(self.store.0, Store::Redis),
         }
     }
 
@@ -307,7 +297,7 @@ impl Default for Config {
             allow_eviction: false,
             wake_on_release: true,
             fencing_by_clock: None,
-            store: Store::Redis,
+            store: IgnoredByEq(Store::Redis),
         }
     }
 }
@@ -328,5 +318,16 @@ pub(super) fn check_ttl(drift: DriftFactor, duration: Duration) -> Result<Ttl, C
         Ok(ttl) if drift.validity(ttl).is_some() => Ok(ttl),
         Err(error @ ConfigError::TooLong { .. }) => Err(error),
         Ok(_) | Err(_) => Err(too_short),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kinds_of_nodes_differ_but_their_configs_are_equal() {
+        assert_ne!(Store::Redis, Store::Etcd);
+        assert_eq!(Config::default().for_store(Store::Etcd), Config::default());
     }
 }

@@ -6,7 +6,6 @@ use core::time::Duration;
 use super::fencing::proposer::Proposer;
 use super::nodes::{Extensions, NodeState, PendingWrite, Round, VoteState};
 use super::outbox::{Broadcast, Outbox};
-use super::output::IgnoredByEq;
 use super::overrides::Overrides;
 use super::phase::{Attempt, MIN_PAUSE, Phase, Stage};
 use super::release::cleanup::CleanupLog;
@@ -18,6 +17,7 @@ use crate::error::{
     Operation, Outcome, ReleaseOutcome,
 };
 use crate::id::CommandId;
+use crate::ignored_by_eq::IgnoredByEq;
 use crate::lease::{Event, MachineStats, Output, Patience};
 use crate::random::random_up_to;
 use crate::spec::LeaseSpec;

@@ -1,6 +1,5 @@
 //! The outputs of the machine: commands, events and timers for its driver.
 
-use core::hash::{Hash, Hasher};
 use core::num::NonZeroU32;
 
 use crate::command::Command;
@@ -129,20 +128,4 @@ pub struct MachineStats {
     pub forgotten_cleanups: u64,
     /// Attempts in which the nodes gave different fencing numbers.
     pub fencing_disagreements: u64,
-}
-
-/// A measurement of a machine. All values are equal, so they never make two machines differ.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct IgnoredByEq<T>(pub(super) T);
-
-impl<T> PartialEq for IgnoredByEq<T> {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl<T> Eq for IgnoredByEq<T> {}
-
-impl<T> Hash for IgnoredByEq<T> {
-    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
