@@ -144,9 +144,11 @@ static DEFAULTS: LazyLock<Vec<(String, String)>> = LazyLock::new(|| fields(&Conf
 /// Reads the fields from the derived `Debug`, which has all of them.
 fn fields(config: &Config) -> Vec<(String, String)> {
     let text = format!("{:?}", config.to_builder());
+    // The last field is a struct, whose fields are settings too.
+    let text = text.replace("plain: PlainSettings {", "");
     let body = text
         .strip_prefix("ConfigBuilder {")
-        .and_then(|body| body.strip_suffix('}'))
+        .and_then(|body| body.strip_suffix("} }"))
         .expect("a struct");
     let mut depth = 0;
     let ends_field = |sign| {

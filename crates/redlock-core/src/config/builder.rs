@@ -3,7 +3,7 @@
 use core::num::NonZeroU32;
 use core::time::Duration;
 
-use super::settings::{Store, check_ttl, guard_for};
+use super::settings::{PlainSettings, Store, check_ttl, guard_for};
 use crate::config::{Config, ConfigError, DriftFactor, Renewal, Ttl};
 use crate::ignored_by_eq::IgnoredByEq;
 use crate::restart_guard::RestartGuard;
@@ -16,19 +16,9 @@ const MIN_DURATION: Duration = Duration::from_millis(1);
 pub struct ConfigBuilder {
     ttl: Duration,
     attempts: u32,
-    retry_delay: Duration,
     drift: Drift,
-    operation_timeout: Option<Duration>,
-    renewal: Renewal,
     renew_attempts: Option<u32>,
-    max_hold: Option<Duration>,
-    hold_at_least: Option<Duration>,
-    repair: bool,
-    restart_guard: Option<Duration>,
-    replicas: Option<u32>,
-    allow_eviction: bool,
-    wake_on_release: bool,
-    fencing_by_clock: Option<bool>,
+    plain: PlainSettings,
 }
 
 /// A drift factor: from the user, or from settings that have been checked.
@@ -71,7 +61,7 @@ impl ConfigBuilder {
     /// Sets the pause after a failed attempt. A uniform random 0 to 50 % is added, so that
     /// contenders do not retry at the same time. Zero means the shortest pause, 1 ms.
     pub const fn retry_delay(mut self, delay: Duration) -> Self {
-        self.retry_delay = delay;
+        self.plain.retry_delay = delay;
         self
     }
 
@@ -89,7 +79,7 @@ impl ConfigBuilder {
     /// It includes connecting, and also bounds a release. If it is too short, calls with a single
     /// attempt fail, and connections are replaced.
     pub const fn operation_timeout(mut self, timeout: Duration) -> Self {
-        self.operation_timeout = Some(timeout);
+        self.plain.operation_timeout = Some(timeout);
         self
     }
 
@@ -104,7 +94,7 @@ impl ConfigBuilder {
     /// an `.await` needs a thread of its own, or the lease is lost. Move the lease to that thread,
     /// so that it lives as long as the work.
     pub fn auto_renew(mut self, renewal: impl Into<Renewal>) -> Self {
-        self.renewal = renewal.into();
+        self.plain.renewal = renewal.into();
         self
     }
 
@@ -119,7 +109,7 @@ impl ConfigBuilder {
     /// This limits how long a hung holder can block others. It ends a leader too, whose lock can
     /// lift the manager's limit with [`Duration::MAX`].
     pub const fn max_hold(mut self, max_hold: Duration) -> Self {
-        self.max_hold = Some(max_hold);
+        self.plain.max_hold = Some(max_hold);
         self
     }
 
@@ -143,7 +133,7 @@ impl ConfigBuilder {
     /// | has a holder that crashes | for the ttl |
     /// | reached no caller, as after a cancelled acquire | until its keys are deleted, which begins at once |
     pub const fn hold_at_least(mut self, span: Duration) -> Self {
-        self.hold_at_least = Some(span);
+        self.plain.hold_at_least = Some(span);
         self
     }
 
@@ -153,7 +143,7 @@ impl ConfigBuilder {
     /// A repaired node counts once the other nodes have granted a renewal, which shows that no other
     /// client has had the lease.
     pub const fn repair(mut self, repair: bool) -> Self {
-        self.repair = repair;
+        self.plain.repair = repair;
         self
     }
 
@@ -178,7 +168,7 @@ impl ConfigBuilder {
     ///
     /// This is a setting of the manager, not of one lock.
     pub const fn restart_guard(mut self, guard: Duration) -> Self {
-        self.restart_guard = Some(guard);
+        self.plain.restart_guard = Some(guard);
         self
     }
 
@@ -201,7 +191,7 @@ impl ConfigBuilder {
     /// `WAIT` and `CLIENT ID`. The library must open the node's connections itself, or creating the
     /// manager fails.
     pub const fn replicas(mut self, replicas: u32) -> Self {
-        self.replicas = Some(replicas);
+        self.plain.replicas = Some(replicas);
         self
     }
 
@@ -215,7 +205,7 @@ impl ConfigBuilder {
     ///
     /// This is a setting of the manager, not of one lock.
     pub const fn allow_eviction(mut self, allow: bool) -> Self {
-        self.allow_eviction = allow;
+        self.plain.allow_eviction = allow;
         self
     }
 
@@ -227,7 +217,7 @@ impl ConfigBuilder {
     ///
     /// While a caller waits, this costs one more connection and about one script a second.
     pub const fn wake_on_release(mut self, wake: bool) -> Self {
-        self.wake_on_release = wake;
+        self.plain.wake_on_release = wake;
         self
     }
 
@@ -248,7 +238,7 @@ impl ConfigBuilder {
     /// ([`FencingUnsupported`](crate::FencingUnsupported)). Another transport refuses a lock with a
     /// fencing key, and a lock without one has no fencing token.
     pub const fn fencing_by_clock(mut self, by_clock: bool) -> Self {
-        self.fencing_by_clock = Some(by_clock);
+        self.plain.fencing_by_clock = Some(by_clock);
         self
     }
 
@@ -257,6 +247,7 @@ impl ConfigBuilder {
     /// # Errors
     /// A [`ConfigError`] that names the setting, its value and the bound it breaks.
     pub fn build(self) -> Result<Config, ConfigError> {
+        let mut plain = self.plain;
         let drift = match self.drift {
             Drift::Given(factor) => DriftFactor::new(factor)?,
             Drift::Checked(factor) => factor,
@@ -264,10 +255,10 @@ impl ConfigBuilder {
         let ttl = check_ttl(drift, self.ttl)?;
         let validity = drift.validity(ttl).unwrap_or_default();
 
-        at_least(MIN_DURATION, "operation_timeout", self.operation_timeout)?;
-        at_least(MIN_DURATION, "max_hold", self.max_hold)?;
-        at_least(MIN_DURATION, "hold_at_least", self.hold_at_least)?;
-        if let Some(value) = self.hold_at_least
+        at_least(MIN_DURATION, "operation_timeout", plain.operation_timeout)?;
+        at_least(MIN_DURATION, "max_hold", plain.max_hold)?;
+        at_least(MIN_DURATION, "hold_at_least", plain.hold_at_least)?;
+        if let Some(value) = plain.hold_at_least
             && value > Ttl::MAX
         {
             return Err(ConfigError::TooLong {
@@ -279,14 +270,14 @@ impl ConfigBuilder {
 
         // The duration of the default guard names that guard, and not a long one.
         let is_default = |guard: &Duration| *guard == RestartGuard::DURATION;
-        let restart_guard = self.restart_guard.filter(|guard| !is_default(guard));
+        plain.restart_guard = plain.restart_guard.filter(|guard| !is_default(guard));
 
         // A restarted node must not vote until every key that it has lost would have expired.
-        let long_guard = restart_guard.filter(|guard| !guard.is_zero());
+        let long_guard = plain.restart_guard.filter(|guard| !guard.is_zero());
         at_least(guard_for(drift, ttl), "restart_guard", long_guard)?;
 
         // A renewal must be due while the lease is still valid.
-        if let Renewal::Every(interval) = self.renewal {
+        if let Renewal::Every(interval) = plain.renewal {
             at_least(MIN_DURATION, "auto_renew", Some(interval))?;
             if interval >= validity {
                 let max = validity.saturating_sub(Duration::from_nanos(1));
@@ -301,22 +292,12 @@ impl ConfigBuilder {
         Ok(Config {
             ttl,
             attempts: count("attempts", self.attempts)?,
-            retry_delay: self.retry_delay,
             drift,
-            operation_timeout: self.operation_timeout,
-            renewal: self.renewal,
             renew_attempts: self
                 .renew_attempts
                 .map(|n| count("renew_attempts", n))
                 .transpose()?,
-            max_hold: self.max_hold,
-            hold_at_least: self.hold_at_least,
-            repair: self.repair,
-            restart_guard,
-            replicas: self.replicas,
-            allow_eviction: self.allow_eviction,
-            wake_on_release: self.wake_on_release,
-            fencing_by_clock: self.fencing_by_clock,
+            plain,
             store: IgnoredByEq(Store::Redis),
         })
     }
@@ -333,19 +314,9 @@ impl From<&Config> for ConfigBuilder {
         Self {
             ttl: config.ttl.as_duration(),
             attempts: config.attempts.get(),
-            retry_delay: config.retry_delay,
             drift: Drift::Checked(config.drift),
-            operation_timeout: config.operation_timeout,
-            renewal: config.renewal,
             renew_attempts: config.renew_attempts.map(NonZeroU32::get),
-            max_hold: config.max_hold,
-            hold_at_least: config.hold_at_least,
-            repair: config.repair,
-            restart_guard: config.restart_guard,
-            replicas: config.replicas,
-            allow_eviction: config.allow_eviction,
-            wake_on_release: config.wake_on_release,
-            fencing_by_clock: config.fencing_by_clock,
+            plain: config.plain,
         }
     }
 }

@@ -30,11 +30,19 @@ const DEFAULT_RETRY_DELAY: Duration = Duration::from_millis(200);
 pub struct Config {
     pub(super) ttl: Ttl,
     pub(super) attempts: NonZeroU32,
-    pub(super) retry_delay: Duration,
     pub(super) drift: DriftFactor,
+    pub(super) renew_attempts: Option<NonZeroU32>,
+    pub(super) plain: PlainSettings,
+    /// This is no setting, so a manager's `Config` equals the one that it was given.
+    pub(super) store: IgnoredByEq<Store>,
+}
+
+/// The settings that have the same type before and after they are checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct PlainSettings {
+    pub(super) retry_delay: Duration,
     pub(super) operation_timeout: Option<Duration>,
     pub(super) renewal: Renewal,
-    pub(super) renew_attempts: Option<NonZeroU32>,
     pub(super) max_hold: Option<Duration>,
     pub(super) hold_at_least: Option<Duration>,
     pub(super) repair: bool,
@@ -43,8 +51,6 @@ pub struct Config {
     pub(super) allow_eviction: bool,
     pub(super) wake_on_release: bool,
     pub(super) fencing_by_clock: Option<bool>,
-    /// This is no setting, so a manager's `Config` equals the one that it was given.
-    pub(super) store: IgnoredByEq<Store>,
 }
 
 /// The kind of nodes, which decides the defaults of `operation_timeout` and `fencing_by_clock`.
@@ -99,7 +105,7 @@ impl Config {
     /// Returns the pause between two attempts, without jitter.
     #[must_use]
     pub const fn retry_delay(&self) -> Duration {
-        self.retry_delay
+        self.plain.retry_delay
     }
 
     /// Returns how much clocks may differ in speed.
@@ -122,7 +128,8 @@ impl Config {
             Store::Etcd => MAX_DEFAULT_ON_ETCD,
             Store::Redis | Store::WithoutProposals => MAX_DEFAULT,
         };
-        self.operation_timeout
+        self.plain
+            .operation_timeout
             .unwrap_or_else(|| (self.ttl.as_duration() / 5).clamp(MIN, max))
     }
 
@@ -141,7 +148,7 @@ impl Config {
     /// interval is at most a third of it.
     pub(crate) fn renew_interval(&self, ttl: Ttl) -> Option<Duration> {
         let third = (ttl.as_duration() / 3).max(Duration::from_millis(1));
-        match self.renewal {
+        match self.plain.renewal {
             Renewal::Off => None,
             Renewal::ThirdOfTtl => Some(third),
             Renewal::Every(interval) if ttl >= self.ttl => Some(interval),
@@ -161,26 +168,26 @@ impl Config {
     /// Returns whether and how often a held lease is renewed automatically.
     #[must_use]
     pub const fn renewal(&self) -> Renewal {
-        self.renewal
+        self.plain.renewal
     }
 
     /// Returns the longest time that a lease can be held, renewals included.
     #[must_use]
     pub const fn max_hold(&self) -> Option<Duration> {
-        self.max_hold
+        self.plain.max_hold
     }
 
     /// Returns how long the resource stays locked at least. See
     /// [`ConfigBuilder::hold_at_least`](crate::ConfigBuilder::hold_at_least).
     #[must_use]
     pub const fn hold_at_least(&self) -> Option<Duration> {
-        self.hold_at_least
+        self.plain.hold_at_least
     }
 
     /// Whether a renewal stores the token again at nodes that have lost it.
     #[must_use]
     pub const fn repair(&self) -> bool {
-        self.repair
+        self.plain.repair
     }
 
     /// Returns the long restart guard: the uptime below which a server gives no votes. `None` for the
@@ -188,7 +195,7 @@ impl Config {
     #[must_use]
     pub const fn restart_guard(&self) -> Option<Duration> {
         if self.restores_leases() {
-            self.restart_guard
+            self.plain.restart_guard
         } else {
             None
         }
@@ -199,7 +206,7 @@ impl Config {
     #[doc(hidden)]
     #[must_use]
     pub const fn restores_leases(&self) -> bool {
-        !matches!(self.restart_guard, Some(Duration::ZERO))
+        !matches!(self.plain.restart_guard, Some(Duration::ZERO))
     }
 
     /// Returns how many replicas must always confirm a write: 0 unless
@@ -207,7 +214,7 @@ impl Config {
     /// out, not the machine.
     #[must_use]
     pub const fn replicas(&self) -> u32 {
-        match self.replicas {
+        match self.plain.replicas {
             Some(replicas) => replicas,
             None => 0,
         }
@@ -218,28 +225,28 @@ impl Config {
     #[doc(hidden)]
     #[must_use]
     pub const fn follows_replicas(&self) -> bool {
-        self.replicas.is_none()
+        self.plain.replicas.is_none()
     }
 
     /// Whether a server that is evicting keys may grant leases. The driver carries this out, not
     /// the machine. See [`ConfigBuilder::allow_eviction`](crate::ConfigBuilder::allow_eviction).
     #[must_use]
     pub const fn allow_eviction(&self) -> bool {
-        self.allow_eviction
+        self.plain.allow_eviction
     }
 
     /// Whether the nodes notify a waiting caller when the key goes. The driver carries this out,
     /// not the machine.
     #[must_use]
     pub const fn wake_on_release(&self) -> bool {
-        self.wake_on_release
+        self.plain.wake_on_release
     }
 
     /// Whether fencing tokens follow the clock on one node too. See
     /// [`ConfigBuilder::fencing_by_clock`](crate::ConfigBuilder::fencing_by_clock).
     #[must_use]
     pub const fn fencing_by_clock(&self) -> bool {
-        match self.fencing_by_clock {
+        match self.plain.fencing_by_clock {
             Some(by_clock) => by_clock,
             None => matches!(self.store.0, Store::Redis),
         }
@@ -284,19 +291,21 @@ impl Default for Config {
         Self {
             ttl: DEFAULT_TTL,
             attempts: DEFAULT_ATTEMPTS,
-            retry_delay: DEFAULT_RETRY_DELAY,
             drift: DriftFactor::DEFAULT,
-            operation_timeout: None,
-            renewal: Renewal::default(),
             renew_attempts: None,
-            max_hold: None,
-            hold_at_least: None,
-            repair: true,
-            restart_guard: None,
-            replicas: None,
-            allow_eviction: false,
-            wake_on_release: true,
-            fencing_by_clock: None,
+            plain: PlainSettings {
+                retry_delay: DEFAULT_RETRY_DELAY,
+                operation_timeout: None,
+                renewal: Renewal::default(),
+                max_hold: None,
+                hold_at_least: None,
+                repair: true,
+                restart_guard: None,
+                replicas: None,
+                allow_eviction: false,
+                wake_on_release: true,
+                fencing_by_clock: None,
+            },
             store: IgnoredByEq(Store::Redis),
         }
     }
