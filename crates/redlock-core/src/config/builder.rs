@@ -3,6 +3,7 @@
 use core::num::NonZeroU32;
 use core::time::Duration;
 
+use super::error::{at_least, at_most};
 use super::settings::{PlainSettings, Store, check_ttl, guard_for};
 use crate::config::{Config, ConfigError, DriftFactor, Renewal, Ttl};
 use crate::ignored_by_eq::IgnoredByEq;
@@ -258,15 +259,7 @@ impl ConfigBuilder {
         at_least(MIN_DURATION, "operation_timeout", plain.operation_timeout)?;
         at_least(MIN_DURATION, "max_hold", plain.max_hold)?;
         at_least(MIN_DURATION, "hold_at_least", plain.hold_at_least)?;
-        if let Some(value) = plain.hold_at_least
-            && value > Ttl::MAX
-        {
-            return Err(ConfigError::TooLong {
-                field: "hold_at_least",
-                value,
-                max: Ttl::MAX,
-            });
-        }
+        at_most(Ttl::MAX, "hold_at_least", plain.hold_at_least)?;
 
         // The duration of the default guard names that guard, and not a long one.
         let is_default = |guard: &Duration| *guard == RestartGuard::DURATION;
@@ -279,14 +272,8 @@ impl ConfigBuilder {
         // A renewal must be due while the lease is still valid.
         if let Renewal::Every(interval) = plain.renewal {
             at_least(MIN_DURATION, "auto_renew", Some(interval))?;
-            if interval >= validity {
-                let max = validity.saturating_sub(Duration::from_nanos(1));
-                return Err(ConfigError::TooLong {
-                    field: "auto_renew",
-                    value: interval,
-                    max,
-                });
-            }
+            let max = validity.saturating_sub(Duration::from_nanos(1));
+            at_most(max, "auto_renew", Some(interval))?;
         }
 
         Ok(Config {
@@ -318,17 +305,6 @@ impl From<&Config> for ConfigBuilder {
             renew_attempts: config.renew_attempts.map(NonZeroU32::get),
             plain: config.plain,
         }
-    }
-}
-
-fn at_least(
-    min: Duration,
-    field: &'static str,
-    value: Option<Duration>,
-) -> Result<(), ConfigError> {
-    match value {
-        Some(value) if value < min => Err(ConfigError::TooShort { field, value, min }),
-        Some(_) | None => Ok(()),
     }
 }
 

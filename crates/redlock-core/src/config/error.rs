@@ -164,3 +164,27 @@ pub enum ConfigError {
         node: Box<str>,
     },
 }
+
+/// Fails if a setting is given and is shorter than `min`.
+pub(super) fn at_least(
+    min: Duration,
+    field: &'static str,
+    value: Option<Duration>,
+) -> Result<(), ConfigError> {
+    match value {
+        Some(value) if value < min => Err(ConfigError::TooShort { field, value, min }),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Fails if a setting is given and is longer than `max`.
+pub(super) fn at_most(
+    max: Duration,
+    field: &'static str,
+    value: Option<Duration>,
+) -> Result<(), ConfigError> {
+    match value {
+        Some(value) if value > max => Err(ConfigError::TooLong { field, value, max }),
+        Some(_) | None => Ok(()),
+    }
+}

@@ -3,6 +3,7 @@
 use core::num::NonZeroU64;
 use core::time::Duration;
 
+use super::error::at_most;
 use crate::config::ConfigError;
 
 /// The time to live of a lease's keys: a non-zero whole number of milliseconds.
@@ -38,13 +39,7 @@ impl Ttl {
     /// [`ConfigError::TooShort`] below one millisecond, [`ConfigError::TooLong`] above
     /// [`Ttl::MAX`].
     pub fn new(duration: Duration) -> Result<Self, ConfigError> {
-        if duration > Self::MAX {
-            return Err(ConfigError::TooLong {
-                field: "ttl",
-                value: duration,
-                max: Self::MAX,
-            });
-        }
+        at_most(Self::MAX, "ttl", Some(duration))?;
 
         u64::try_from(duration.as_millis())
             .ok()
