@@ -191,24 +191,40 @@ impl NotAcquired {
     #[doc(hidden)]
     #[must_use]
     pub fn explanation(&self) -> impl fmt::Display {
+        fmt::from_fn(|f| self.write_after("", "", f))
+    }
+
+    /// Writes the reason, the replies of the nodes, or both if one does not repeat the other. The
+    /// message begins with `long_lead` if it has two parts, and with `lead` if it has one.
+    fn write_after(&self, lead: &str, long_lead: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { reason, quorum } = self;
-        fmt::from_fn(move |f| match NotAcquiredForm::of(self) {
-            NotAcquiredForm::TakeOver => {
-                f.write_str("not taken over: ")?;
-                match reason {
-                    NotAcquiredReason::Taken
-                    | NotAcquiredReason::Unreachable
-                    | NotAcquiredReason::Mixed => quorum.write_as(Wording::TAKE_OVER, f),
-                    // The replies do not show the other reasons, such as a quorum that came too
-                    // late.
-                    _ => write!(f, "{reason}"),
-                }
+        // The replies do not show the other reasons, such as a quorum that came too late.
+        let replies_show_reason = matches!(
+            reason,
+            NotAcquiredReason::Taken | NotAcquiredReason::Unreachable | NotAcquiredReason::Mixed
+        );
+
+        // The takeover of a ticket is the only acquire that is reported as an extension.
+        if quorum.operation == Operation::Extend {
+            f.write_str("not taken over: ")?;
+            if replies_show_reason {
+                return quorum.write_as(Wording::TAKE_OVER, f);
             }
-            NotAcquiredForm::ReasonAndReplies => write!(f, "{reason}: {quorum}"),
-            NotAcquiredForm::WaitAndReply => write!(f, "waited in vain: {quorum}"),
-            NotAcquiredForm::Reply => write!(f, "{quorum}"),
-            NotAcquiredForm::Reason => write!(f, "{reason}"),
-        })
+            return write!(f, "{reason}");
+        }
+
+        if quorum.nodes.len() > 1 {
+            return write!(f, "{long_lead}{reason}: {quorum}");
+        }
+
+        // With one node, its reply is the reason, unless it said yes.
+        match reason {
+            NotAcquiredReason::WaitedInVain {
+                seen: Obstacle::Taken | Obstacle::Unreachable,
+            } => write!(f, "{long_lead}waited in vain: {quorum}"),
+            _ if replies_show_reason => write!(f, "{lead}{quorum}"),
+            _ => write!(f, "{lead}{reason}"),
+        }
     }
 }
 
@@ -222,45 +238,7 @@ impl From<QuorumError> for NotAcquired {
 
 impl fmt::Display for NotAcquired {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let lead = match NotAcquiredForm::of(self) {
-            NotAcquiredForm::TakeOver => "",
-            NotAcquiredForm::ReasonAndReplies | NotAcquiredForm::WaitAndReply => "not acquired, ",
-            NotAcquiredForm::Reply | NotAcquiredForm::Reason => "not acquired: ",
-        };
-        write!(f, "{lead}{}", self.explanation())
-    }
-}
-
-/// What the message of a [`NotAcquired`] says: the reason, the replies of the nodes, or both if one
-/// does not repeat the other.
-enum NotAcquiredForm {
-    TakeOver,
-    ReasonAndReplies,
-    WaitAndReply,
-    Reply,
-    Reason,
-}
-
-impl NotAcquiredForm {
-    fn of(failure: &NotAcquired) -> Self {
-        // The takeover of a ticket is the only acquire that is reported as an extension.
-        if failure.quorum.operation == Operation::Extend {
-            return Self::TakeOver;
-        }
-        if failure.quorum.nodes.len() > 1 {
-            return Self::ReasonAndReplies;
-        }
-
-        // With one node, its reply is the reason, unless it said yes.
-        match failure.reason {
-            NotAcquiredReason::Taken
-            | NotAcquiredReason::Unreachable
-            | NotAcquiredReason::Mixed => Self::Reply,
-            NotAcquiredReason::WaitedInVain {
-                seen: Obstacle::Taken | Obstacle::Unreachable,
-            } => Self::WaitAndReply,
-            _ => Self::Reason,
-        }
+        self.write_after("not acquired: ", "not acquired, ", f)
     }
 }
 

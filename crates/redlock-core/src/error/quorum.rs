@@ -148,15 +148,12 @@ impl QuorumError {
 
     /// Whether a quorum needs nodes that let a call wait, and can be had with them.
     pub(crate) fn needs_waiting_nodes(&self) -> bool {
-        let mut waiting = 0;
-        let mut others = 0;
-        for report in &self.nodes {
-            match &report.outcome {
-                Outcome::Fault(fault) if fault.cause().problem().lets_call_wait() => waiting += 1,
-                Outcome::Yes | Outcome::No | Outcome::NotAwaited => others += 1,
-                Outcome::Fault(_) | Outcome::Silent { .. } => {}
-            }
-        }
+        let waiting = self.count(|outcome| match outcome {
+            Outcome::Fault(fault) => fault.cause().problem().lets_call_wait(),
+            _ => false,
+        });
+        let others =
+            self.count(|it| matches!(it, Outcome::Yes | Outcome::No | Outcome::NotAwaited));
 
         others < self.required && others + waiting >= self.required
     }
@@ -190,25 +187,19 @@ impl Wording {
 
     /// Returns the words for a node's yes and no in this operation.
     pub(super) const fn of(operation: Operation) -> Self {
-        match operation {
-            Operation::Acquire => Self {
-                done: "acquired",
-                refused: Some("locked by another client"),
-            },
-            Operation::Extend => Self {
-                done: "extended",
-                refused: Some(KEY_IS_GONE),
-            },
-            Operation::Renew => Self {
-                done: "renewed",
-                refused: Some(KEY_IS_GONE),
-            },
+        let done = match operation {
+            Operation::Acquire => "acquired",
+            Operation::Extend => "extended",
+            Operation::Renew => "renewed",
+            Operation::Release => "released",
+        };
+        let refused = match operation {
+            Operation::Acquire => Some("locked by another client"),
+            Operation::Extend | Operation::Renew => Some(KEY_IS_GONE),
             // A node that does not have our token is as free as one that has deleted it.
-            Operation::Release => Self {
-                done: "released",
-                refused: None,
-            },
-        }
+            Operation::Release => None,
+        };
+        Self { done, refused }
     }
 
     /// Whether a node with this outcome counts as a success.
