@@ -4,45 +4,38 @@ use core::ops::Deref;
 
 use super::script::{MemoryScript, ModelCall};
 use super::server::Server;
-use crate::command::{CommandExtras, Intent, Reply, ServerError};
+use crate::command::{Intent, Reply, ServerError};
 use crate::config::Ttl;
 use crate::holder::StoredValue;
 use crate::token::Token;
 
-/// Executes a command as Redis would. A special `script` takes the place of the usual command for
-/// `intent`, and the resources in `extras` take the place of `key`.
-pub(super) fn execute(
-    mut server: Server<'_>,
-    key: &str,
-    intent: &Intent,
-    extras: &CommandExtras,
-    script: &MemoryScript,
-) -> Reply {
-    let reply = match (script, &extras.resources) {
-        (MemoryScript::Model(model, arguments), _) => model(&mut ModelCall {
-            key,
-            arguments,
-            server,
-        }),
-        (_, Some(resources)) => server.run(resources, intent, extras, script),
-        (_, None) => server.run(&[key], intent, extras, script),
-    };
-    reply.unwrap_or_else(Reply::Error)
-}
-
 impl Server<'_> {
+    /// Executes a command as Redis would. A special `script` takes the place of the usual command
+    /// for `intent`, and the resources in the extras take the place of `key`.
+    pub(super) fn execute(mut self, key: &str, intent: &Intent, script: &MemoryScript) -> Reply {
+        let reply = match (script, &self.extras.resources) {
+            (MemoryScript::Model(model, arguments), _) => model(&mut ModelCall {
+                key,
+                arguments,
+                server: self,
+            }),
+            (_, Some(resources)) => self.run(resources, intent, script),
+            (_, None) => self.run(&[key], intent, script),
+        };
+        reply.unwrap_or_else(Reply::Error)
+    }
+
     /// Runs the script of a lease on these keys.
     fn run(
         &mut self,
         keys: &[impl Deref<Target = str>],
         intent: &Intent,
-        extras: &CommandExtras,
         script: &MemoryScript,
     ) -> Result<Reply, ServerError> {
-        let proposal = extras.proposal;
+        let is_single = self.extras.resources.is_none();
         match (script, intent, keys) {
             (MemoryScript::Override(overridden), ..) => {
-                self.execute_override(keys, intent, proposal, *overridden)
+                self.execute_override(keys, intent, *overridden)
             }
             (MemoryScript::Replace(number, replaced), ..) => {
                 self.restore(keys, intent, *number, replaced)
@@ -52,16 +45,14 @@ impl Server<'_> {
             }
 
             // The acquires of a single key have replies of their own.
-            (_, Intent::SetNxPx { token, ttl }, [key]) if extras.resources.is_none() => {
+            (_, Intent::SetNxPx { token, ttl }, [key]) if is_single => {
                 self.set_nx_px(key, *token, *ttl)
             }
-            (_, Intent::FencedAcquire { fence, token, ttl }, [key])
-                if extras.resources.is_none() =>
-            {
-                self.fenced_acquire(key, fence, *token, *ttl, proposal)
+            (_, Intent::FencedAcquire { fence, token, ttl }, [key]) if is_single => {
+                self.fenced_acquire(key, fence, *token, *ttl)
             }
 
-            _ => self.execute_on_all(keys, intent, proposal),
+            _ => self.execute_on_all(keys, intent),
         }
     }
 
@@ -100,7 +91,7 @@ impl Server<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Command, DelayedRelease};
+    use crate::command::{Command, CommandExtras, DelayedRelease};
     use crate::id::{CommandId, NodeId};
     use crate::memory::{MemoryNode, Pttl};
     use crate::time::Instant;

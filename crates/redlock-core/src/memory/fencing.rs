@@ -21,14 +21,13 @@ impl Server<'_> {
         fence: &str,
         token: Token,
         ttl: Ttl,
-        proposal: Option<u64>,
     ) -> Result<Reply, ServerError> {
         if self.value(key).is_some() {
             return Ok(Reply::Int(0));
         }
 
-        if let Some(proposal) = proposal {
-            let number = self.raise_counter(fence, proposal)?;
+        if self.extras.proposal.is_some() {
+            let number = self.raise_counter(fence)?;
             self.psetex(key, token, ttl)?;
             return Ok(number);
         }
@@ -46,15 +45,12 @@ impl Server<'_> {
         }
     }
 
-    /// Raises the counter to `proposal`, or by 1 if it has reached that, and returns its new value.
-    pub(super) fn raise_counter(
-        &mut self,
-        fence: &str,
-        proposal: u64,
-    ) -> Result<Reply, ServerError> {
+    /// Raises the counter to the proposal, or by 1 if it has reached that, and returns its new value.
+    pub(super) fn raise_counter(&mut self, fence: &str) -> Result<Reply, ServerError> {
         let counter = self.counter(fence)?;
         // Digits that are no `u64` are too large a number.
         let next = counter.parse().unwrap_or(u64::MAX).saturating_add(1);
+        let proposal = self.extras.proposal.unwrap_or_default();
         let number = next.max(proposal);
         if number >= TOO_LARGE {
             let message = "the fencing counter or the proposed number is too large";

@@ -5,7 +5,6 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use super::clock::NodeClock;
-use super::commands;
 use super::keyspace::Keyspace;
 use super::run::Run;
 use super::script::MemoryScript;
@@ -197,7 +196,8 @@ impl MemoryNode {
         holder: Option<&HolderInfo>,
     ) -> Reply {
         self.run_until(now);
-        commands::execute(self.server(now, holder), key, intent, extras, script)
+        let server = self.server(now, extras, holder);
+        server.execute(key, intent, script)
     }
 
     /// Does what [`submit`](Self::submit) does, with any script. Values get `holder` behind their
@@ -275,15 +275,11 @@ impl MemoryNode {
             self.resume(now);
         }
 
-        while let Some(request) = self.next_request(now) {
-            let server = self.server(request.due, request.holder.as_deref());
-            let reply = commands::execute(
-                server,
-                &request.key,
-                &request.intent,
-                &request.extras,
-                &request.script,
-            );
+        while self.faults.hangs_until.is_none()
+            && let Some(request) = self.requests.pop_front_if(|request| request.due <= now)
+        {
+            let server = self.server(request.due, &request.extras, request.holder.as_deref());
+            let reply = server.execute(&request.key, &request.intent, &request.script);
             if !self.faults.loses_replies {
                 self.queue_reply(request, reply);
             }
@@ -292,13 +288,6 @@ impl MemoryNode {
         self.keys.clear_expired(self.clock.read(now));
         // A restart is not told the time, so the server's uptime counts from the next call that is.
         self.run.begin(self.clock.read(now));
-    }
-
-    fn next_request(&mut self, now: Instant) -> Option<Request> {
-        if self.faults.hangs_until.is_some() {
-            return None;
-        }
-        self.requests.pop_front_if(|request| request.due <= now)
     }
 
     fn queue_reply(&mut self, request: Request, reply: Reply) {
@@ -314,13 +303,19 @@ impl MemoryNode {
         );
     }
 
-    fn server<'a>(&'a mut self, now: Instant, holder: Option<&'a HolderInfo>) -> Server<'a> {
+    fn server<'a>(
+        &'a mut self,
+        now: Instant,
+        extras: &'a CommandExtras,
+        holder: Option<&'a HolderInfo>,
+    ) -> Server<'a> {
         let now = self.clock.read(now);
         let read_only = self.faults.read_only;
         Server {
             keys: &mut self.keys,
             now,
             read_only,
+            extras,
             holder,
         }
     }

@@ -20,7 +20,6 @@ impl Server<'_> {
         &mut self,
         keys: &[impl Deref<Target = str>],
         intent: &Intent,
-        proposal: Option<u64>,
         overridden: Override,
     ) -> Result<Reply, ServerError> {
         match (overridden, intent, keys) {
@@ -57,9 +56,7 @@ impl Server<'_> {
                     .value(key)
                     .is_some_and(|value| value.starts_with(ticket.to_hex().as_str()));
                 let reply = match (intent, has_ticket) {
-                    (Intent::FencedAcquire { fence, .. }, true) => {
-                        self.raise_counter(fence, proposal.unwrap_or_default())?
-                    }
+                    (Intent::FencedAcquire { fence, .. }, true) => self.raise_counter(fence)?,
                     (Intent::FencedAcquire { .. }, false) => return Ok(Reply::Int(0)),
                     // Without fencing, the replies are those of `SET NX`.
                     (_, true) => Reply::Ok,

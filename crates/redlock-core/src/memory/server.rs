@@ -2,7 +2,7 @@
 
 use super::clock::{Reading, after};
 use super::keyspace::Keyspace;
-use crate::command::ServerError;
+use crate::command::{CommandExtras, ServerError};
 use crate::config::Ttl;
 use crate::holder::{HolderInfo, StoredValue};
 use crate::token::Token;
@@ -14,6 +14,7 @@ pub(super) struct Server<'a> {
     pub(super) keys: &'a mut Keyspace,
     pub(super) now: Reading,
     pub(super) read_only: bool,
+    pub(super) extras: &'a CommandExtras,
     /// What the values of the command have behind their token.
     pub(super) holder: Option<&'a HolderInfo>,
 }

@@ -12,7 +12,6 @@ impl Server<'_> {
         &mut self,
         keys: &[impl Deref<Target = str>],
         intent: &Intent,
-        proposal: Option<u64>,
     ) -> Result<Reply, ServerError> {
         match intent {
             Intent::SetNxPx { token, ttl } | Intent::FencedAcquire { token, ttl, .. } => {
@@ -25,9 +24,7 @@ impl Server<'_> {
                 }
 
                 let reply = match intent {
-                    Intent::FencedAcquire { fence, .. } => {
-                        self.raise_counter(fence, proposal.unwrap_or_default())?
-                    }
+                    Intent::FencedAcquire { fence, .. } => self.raise_counter(fence)?,
                     _ => Reply::Ok,
                 };
                 for key in keys {
