@@ -64,7 +64,8 @@ impl Server<'_> {
         Ok(Reply::Text(text.into_bytes().into()))
     }
 
-    /// Returns the digits of the counter.
+    /// Returns the digits of the counter. As Redis does, it refuses a plus sign, a space and a
+    /// leading zero.
     pub(super) fn counter(&self, fence: &str) -> Result<&str, ServerError> {
         let counter = self.value(fence).unwrap_or("0");
         if counter != "0" && !is_positive_integer(counter) {
@@ -79,27 +80,20 @@ impl Server<'_> {
     /// Runs `INCR`. A missing counter counts as zero, and an existing one keeps its expiry.
     fn incr(&mut self, key: &str) -> Result<(), ServerError> {
         self.check_writable()?;
-        let (number, expires) = match self.keys.get(self.now, key) {
-            Some(entry) => (parse_integer(&entry.value), entry.expires),
-            None => (Some(0), None),
-        };
 
-        let number = number
+        // The caller has refused negative numbers.
+        let digits = self.counter(key).ok();
+        let number: i64 = digits
+            .and_then(|digits| digits.parse().ok())
             .ok_or_else(|| ServerError::new("ERR", "value is not an integer or out of range"))?;
         let next = number
             .checked_add(1)
             .ok_or_else(|| ServerError::new("ERR", "increment or decrement would overflow"))?;
 
+        let expires = self.keys.get(self.now, key).and_then(|entry| entry.expires);
         self.keys.put(key, format!("{next}").into(), expires);
         Ok(())
     }
-}
-
-/// Reads a counter as Redis does: without plus sign, space or leading zero. The caller has refused
-/// negative numbers.
-fn parse_integer(text: &str) -> Option<i64> {
-    let canonical = text == "0" || text.starts_with(|first| matches!(first, '1'..='9'));
-    if canonical { text.parse().ok() } else { None }
 }
 
 fn is_positive_integer(text: &str) -> bool {
