@@ -19,6 +19,7 @@ use crate::lease::phase::Phase;
 use crate::lease::{LeaseMachine, Patience};
 use crate::ticket::Ticket;
 use crate::time::Instant;
+use crate::token::Token;
 
 /// Requests for our own crates, which are not part of the API.
 #[doc(hidden)]
@@ -78,18 +79,19 @@ impl LeaseMachine {
 impl LeaseMachine {
     /// Whether the next acquire would be that of a take-over.
     pub(in crate::lease) fn is_taking_over(&self) -> bool {
-        let take_over = self
-            .overrides
-            .as_ref()
-            .and_then(|overrides| overrides.take_over.as_ref());
-        take_over.is_some_and(|take_over| take_over.ids.contains(&self.outbox.next_id()))
+        self.ticket_in_use().is_some()
+    }
+
+    /// Returns the token of the ticket, while a take-over is under way.
+    fn ticket_in_use(&self) -> Option<Token> {
+        let TakeOver { ticket, ids } = self.overrides.as_ref()?.take_over.as_ref()?;
+        ids.contains(&self.outbox.next_id()).then_some(*ticket)
     }
 
     /// Lets the clean-up of a take-over put the ticket back in place of our token, if a node has
     /// executed it and no replica has confirmed that. The ticket then works for another call.
     pub(super) fn return_unconfirmed_ticket(&mut self) {
-        let take_over = self.overrides.as_ref().and_then(|it| it.take_over.as_ref());
-        let Some(ticket) = take_over.map(|it| it.ticket) else {
+        let Some(ticket) = self.ticket_in_use() else {
             return;
         };
 
@@ -98,7 +100,7 @@ impl LeaseMachine {
         };
         let lacks_confirmation =
             self.round.has_unacknowledged() || self.causes().any(is_unconfirmed);
-        if !self.is_taking_over() || !lacks_confirmation {
+        if !lacks_confirmation {
             return;
         }
 
@@ -117,10 +119,8 @@ impl LeaseMachine {
 
     /// Makes the acquires that follow ordinary ones.
     pub(in crate::lease) fn end_take_over(&mut self) {
-        if let Some(take_over) = self
-            .overrides
-            .as_mut()
-            .and_then(|overrides| overrides.take_over.as_mut())
+        if let Some(overrides) = &mut self.overrides
+            && let Some(take_over) = &mut overrides.take_over
         {
             take_over.ids.end = take_over.ids.end.min(self.outbox.next_id());
         }

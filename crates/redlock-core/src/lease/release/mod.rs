@@ -58,9 +58,7 @@ impl LeaseMachine {
                 delete: DeleteState::Pending,
             };
             let dropped_oldest = self.cleanup.add(entry);
-            if dropped_oldest {
-                self.stats.0.forgotten_cleanups += 1;
-            }
+            self.stats.0.forgotten_cleanups += u64::from(dropped_oldest);
 
             node.clear();
         }
@@ -87,15 +85,12 @@ impl LeaseMachine {
         // exceed.
         self.proposer.observe(&vote);
 
+        let to_all = self.broadcast();
         // The log calls this if the acquire may have been executed after the first delete.
         let resend_delete = |node: NodeId, attempt| {
             let delete = Broadcast {
-                deadline: self.now.saturating_add(self.spec.operation_timeout()),
-                ttl: self.spec.config().ttl(),
                 attempt,
-                kind: Kind::CompareAndDelete,
-                next: node.number(),
-                end: node.number().saturating_add(1),
+                ..to_all.only_to(node)
             };
             let delete = delay(delete, self.early_end.as_deref(), self.now);
             self.outbox.push_commands(delete)
