@@ -155,9 +155,7 @@ impl LeaseMachine {
     /// the lease's ttl, and gets `None` if that is too short.
     fn ttl_of_renewal(&self, due: Instant) -> Option<Ttl> {
         let config = self.spec.config();
-        let Phase::Held(held) = &self.phase else {
-            return None;
-        };
+        let held = self.phase.held()?;
         if config.renewal() != Renewal::Off || held.has_waited_for_replicas {
             return Some(held.ttl);
         }

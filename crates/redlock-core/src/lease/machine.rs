@@ -7,7 +7,7 @@ use super::fencing::proposer::Proposer;
 use super::nodes::{Extensions, NodeState, PendingWrite, Round, VoteState};
 use super::outbox::{Broadcast, Outbox};
 use super::overrides::Overrides;
-use super::phase::{Attempt, MIN_PAUSE, Phase, Stage};
+use super::phase::{Attempt, Held, MIN_PAUSE, Phase, Stage};
 use super::release::cleanup::CleanupLog;
 use super::release::early_end::EarlyEnd;
 use crate::cause::Cause;
@@ -453,10 +453,7 @@ impl LeaseMachine {
     /// Returns when the lease ends, or `None` if none is held.
     #[must_use]
     pub fn valid_until(&self) -> Option<Instant> {
-        match &self.phase {
-            Phase::Held(held) => Some(held.end()),
-            Phase::Idle | Phase::Acquiring(_) | Phase::Lost(_) | Phase::Releasing => None,
-        }
+        self.phase.held().map(Held::end)
     }
 
     /// Whether the lease is held at `now`.

@@ -143,9 +143,7 @@ impl LeaseMachine {
 
     /// Returns the ttl of a renewal that checks the keys. If renewal is off, the lease keeps its end.
     fn ttl_of_check(&self) -> Option<Ttl> {
-        let Phase::Held(held) = &self.phase else {
-            return None;
-        };
+        let held = self.phase.held()?;
         let config = self.spec.config();
 
         // Before a hand-over, a ttl that covers only the validity would shorten the ticket's span.

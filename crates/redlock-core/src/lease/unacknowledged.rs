@@ -151,9 +151,7 @@ impl LeaseMachine {
     /// Returns when the next renewal is due, if the one whose timeout is over has not failed: it
     /// only waits for replicas, and the lease has the time for that.
     pub(super) fn renewal_after_unacknowledged_one(&self) -> Option<Instant> {
-        let Phase::Held(held) = &self.phase else {
-            return None;
-        };
+        let held = self.phase.held()?;
         let interval = self.spec.config().renew_interval(held.ttl)?;
 
         let has_time = held.valid_until.saturating_since(self.now) > interval;
