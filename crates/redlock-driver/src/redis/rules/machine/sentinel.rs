@@ -115,12 +115,15 @@ impl<S> NodeMachine<S> {
         let NodeKind::Sentinel(sentinel) = &mut self.kind else {
             return;
         };
-        if confirmation.is_none() && sentinel.evidence().is_empty() {
+        let (evidence, view) = sentinel.evidence_and_view();
+        if confirmation.is_none() && evidence.is_empty() {
             return;
         }
 
         if let Some(confirmation) = confirmation {
-            sentinel.on_confirmation(now, batch, confirmation, &mut self.out);
+            for output in evidence.on_confirmation(now, view, batch, confirmation) {
+                self.out.push(output);
+            }
         }
         self.ask_for_evidence(now);
     }
@@ -157,7 +160,9 @@ impl<S> NodeMachine<S> {
         let NodeKind::Sentinel(sentinel) = &mut self.kind else {
             return;
         };
-        let Some(review) = sentinel.review(now, &self.connections) else {
+        let (evidence, view) = sentinel.evidence_and_view();
+        let current = self.connections.current().map(Pipeline::generation);
+        let Some(review) = evidence.review(now, view, current) else {
             return;
         };
 
@@ -186,7 +191,8 @@ impl<S> NodeMachine<S> {
             return;
         };
 
-        for held in sentinel.take_all() {
+        let (evidence, _) = sentinel.evidence_and_view();
+        for held in evidence.take_all() {
             let fault = Fault::Unknown(cause.clone());
             self.finish(now, held.into_ended_try().replace(fault));
         }

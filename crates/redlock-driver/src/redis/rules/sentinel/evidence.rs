@@ -118,7 +118,7 @@ impl<S> Evidence<S> {
     }
 
     /// Takes out all replies and forgets their confirmation queries, because the node leaves its
-    /// primary.
+    /// primary. None of them counts.
     pub(crate) fn take_all(&mut self) -> VecDeque<HeldReply<S>> {
         self.coverage.forget_replies();
         self.review_at = None;

@@ -4,20 +4,16 @@ mod coverage;
 mod evidence;
 mod held_reply;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::Instant;
 
-use self::evidence::HeldReview;
 pub(super) use self::evidence::{ConfirmationScope, Evidence};
 use self::held_reply::HeldReply;
 use super::connections::set::ConnectionSet;
 use super::outbox::{Outbox, Output};
-use super::pipeline::{
-    BatchId, EndedTry, MAX_BATCH, Pipeline, PromotionOrder, ReplicaConfirmation, Supervisor,
-};
+use super::pipeline::{MAX_BATCH, Pipeline, PromotionOrder, Supervisor};
 use super::requests::repeated_releases::PendingReleases;
 use super::requests::waiting::WaitingRequests;
 use crate::redis::sentinel::rules::KnownReplicas;
@@ -91,15 +87,10 @@ impl<S> SentinelState<S> {
         &self.evidence
     }
 
-    /// Returns whether a reply that was just read has to wait for evidence.
+    /// Returns the evidence, and the view by which it decides.
     #[inline]
-    pub(super) fn must_hold(&self, now: Instant, batch: BatchId, ended: &EndedTry<S>) -> bool {
-        self.evidence
-            .must_hold(now, self.failover.view(), batch, ended)
-    }
-
-    pub(super) fn hold(&mut self, now: Instant, batch: BatchId, ended: EndedTry<S>) {
-        self.evidence.hold(now, batch, ended);
+    pub(super) const fn evidence_and_view(&mut self) -> (&mut Evidence<S>, &View) {
+        (&mut self.evidence, self.failover.view())
     }
 
     /// Takes out the replies that have their evidence, and asks for a timeout for the others.
@@ -111,16 +102,6 @@ impl<S> SentinelState<S> {
         counted
     }
 
-    /// Begins a review if one is due. See [`Evidence::review`].
-    pub(super) fn review(
-        &mut self,
-        now: Instant,
-        connections: &ConnectionSet<S>,
-    ) -> Option<HeldReview<S>> {
-        let current = connections.current().map(Pipeline::generation);
-        self.evidence.review(now, self.failover.view(), current)
-    }
-
     /// Drops the reply to a request that its caller does not wait for any more. Returns its sink.
     pub(super) fn cancel(&mut self, id: RequestId, releases: &mut PendingReleases<S>) -> Option<S> {
         let held = self.evidence.remove(id)?;
@@ -130,11 +111,6 @@ impl<S> SentinelState<S> {
         // If it is that of a release, a failover may still undo the release.
         releases.remember(read_at, &ended);
         ended.into_sink()
-    }
-
-    /// Takes out all replies, because the node leaves its primary. None of them counts.
-    pub(super) fn take_all(&mut self) -> VecDeque<HeldReply<S>> {
-        self.evidence.take_all()
     }
 }
 
@@ -192,23 +168,6 @@ impl<S> SentinelState<S> {
             if let Some(query) = query {
                 connection.plan_confirmation(query);
             }
-        }
-    }
-
-    /// Takes the confirmation at the end of a batch, and passes on what other nodes must know too.
-    pub(super) fn on_confirmation(
-        &mut self,
-        now: Instant,
-        batch: BatchId,
-        confirmation: ReplicaConfirmation,
-        out: &mut Outbox<S>,
-    ) {
-        let view = self.failover.view();
-        let outputs = self
-            .evidence
-            .on_confirmation(now, view, batch, confirmation);
-        for output in outputs {
-            out.push(output);
         }
     }
 }
