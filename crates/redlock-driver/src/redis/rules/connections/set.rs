@@ -75,7 +75,8 @@ impl<S> ConnectionSet<S> {
 
         let capabilities = mem::take(&mut self.capabilities);
         let mut connection = Pipeline::new(self.opened, capabilities, mode, self.options);
-        connection.set_replica_history(mem::take(&mut self.replica_history));
+        let history = mem::take(&mut self.replica_history);
+        connection.replicas_mut().continue_from(history);
 
         self.current = Some(connection);
         self.opened
@@ -248,7 +249,7 @@ impl<S> ConnectionSet<S> {
     pub(crate) fn follow_replicas_of(&mut self, generation: u64) {
         let earlier = self.retired.iter().find(|it| it.generation() == generation);
         if let (Some(current), Some(earlier)) = (&mut self.current, earlier) {
-            current.follow_replicas_of(earlier);
+            current.replicas_mut().follow(earlier.replicas());
         }
     }
 
@@ -311,7 +312,7 @@ impl<S> ConnectionSet<S> {
     /// Returns the writes that wait for a replica.
     pub(crate) fn unacknowledged_entries(&self) -> impl Iterator<Item = &Entry<S>> {
         let all = self.current.iter().chain(&self.retired);
-        all.flat_map(Pipeline::unacknowledged_entries)
+        all.flat_map(|it| it.unacknowledged().entries())
     }
 
     /// Returns when these need a review.

@@ -135,7 +135,7 @@ impl<S> NodeMachine<S> {
         }
 
         match &run {
-            _ if !self.protections.has_guard() => self.repeat_delayed_calls(now, took),
+            _ if !self.protections.restart().is_on() => self.repeat_delayed_calls(now, took),
             RunReply::Known(..) if is_in_use => {
                 self.report_connected(now);
                 self.repeat_delayed_calls(now, now.saturating_since(asked_at));

@@ -108,7 +108,7 @@ impl<S> NodeParts<'_, S> {
     }
 }
 
-/// Start, stop and questions.
+/// Start, parts and questions.
 impl<S> NodeProtections<S> {
     pub(crate) fn new(settings: NodeSettings, topology: Topology) -> Self {
         let has_guard = settings.applies_short_guard();
@@ -130,19 +130,18 @@ impl<S> NodeProtections<S> {
         }
     }
 
-    /// Ends all watches, because the node stops.
-    pub(crate) fn stop(&mut self, cause: &Cause, out: &mut Outbox<S>) {
-        self.watches.stop(cause, out);
-    }
-
     #[inline]
     pub(crate) const fn failover(&self) -> &FailoverDetection {
         &self.failover
     }
 
-    /// Returns whether calls wait for the short restart guard.
-    pub(crate) const fn has_guard(&self) -> bool {
-        self.restart.is_on()
+    #[inline]
+    pub(crate) const fn restart(&mut self) -> &mut RestartState {
+        &mut self.restart
+    }
+
+    pub(crate) const fn watches(&mut self) -> &mut LeaseWatches<S> {
+        &mut self.watches
     }
 
     /// Returns whether the primary behind a plain URL may have had a replica, which may replace it.
@@ -619,21 +618,6 @@ impl<S> NodeProtections<S> {
         self.failover.judge(generation, ended)
     }
 
-    /// Turns the reply to a restore into a no unless it has proof. `is_marked` was read behind it.
-    pub(crate) fn judge_restore(
-        &mut self,
-        now: Instant,
-        ended: EndedTry<S>,
-        is_marked: bool,
-    ) -> EndedTry<S> {
-        self.restart.judge_restore(now, ended, is_marked)
-    }
-
-    /// Returns whether a lease needs this reply at once, without the evidence of sentinels.
-    pub(crate) fn is_urgent(&self, now: Instant, ended: &EndedTry<S>) -> bool {
-        self.restart.is_urgent_refusal(now, ended)
-    }
-
     /// Notes the end of a release that the primary has replied to.
     #[inline]
     pub(crate) fn on_released(&mut self, now: Instant, out: &mut Outbox<S>) {
@@ -699,11 +683,6 @@ impl<S> NodeProtections<S> {
         self.wake_for_key_check(out);
     }
 
-    /// Returns the sink of a watch that its lease does not need any more.
-    pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
-        self.watches.cancel(id)
-    }
-
     /// Returns whether held leases must reach the server soon after a restart.
     pub(crate) fn has_watches(&self) -> bool {
         !self.watches.is_empty() && self.restart.is_supported()
@@ -711,11 +690,6 @@ impl<S> NodeProtections<S> {
 
     pub(crate) fn next_key_check(&self) -> Option<Instant> {
         self.has_watches().then(|| self.watches.next_check())
-    }
-
-    /// Returns when the last key check was sent.
-    pub(crate) const fn key_checked_at(&self) -> Instant {
-        self.watches.checked_at()
     }
 
     fn wake_for_key_check(&self, out: &mut Outbox<S>) {
@@ -729,11 +703,6 @@ impl<S> NodeProtections<S> {
         let check = self.watches.take_check(now)?;
         self.wake_for_key_check(out);
         Some(check)
-    }
-
-    /// Returns the further key checks that are sent once the earlier ones have their replies.
-    pub(crate) fn take_further_key_checks(&mut self, now: Instant) -> Vec<Request> {
-        self.watches.take_further_checks(now)
     }
 
     /// Takes the reply to a key check. During the restart guard, keys are missing until they are

@@ -55,6 +55,7 @@ impl RestartState {
         }
     }
 
+    /// Returns whether calls wait for the short restart guard.
     pub(crate) const fn is_on(&self) -> bool {
         !matches!(self.run, RunState::Off)
     }

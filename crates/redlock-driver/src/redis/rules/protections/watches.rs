@@ -83,6 +83,7 @@ impl<S> LeaseWatches<S> {
         }
     }
 
+    /// Returns the sink of a watch that its lease does not need any more.
     pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
         self.watches.remove(&id)?.sink
     }
@@ -116,6 +117,7 @@ impl<S> LeaseWatches<S> {
 
 /// Key checks.
 impl<S> LeaseWatches<S> {
+    /// Returns when the last check was sent.
     pub(crate) const fn checked_at(&self) -> Instant {
         self.checked_at
     }
