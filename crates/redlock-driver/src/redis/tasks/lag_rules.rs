@@ -14,6 +14,8 @@ use crate::runtime::lag::{CATCH_UP_INTERVAL, CATCH_UP_TURNS, is_late};
 /// Compares when a task runs with when it should.
 #[derive(Default)]
 pub(super) struct TaskLag {
+    /// The deadline of the task's timer.
+    wakes_at: Option<Instant>,
     /// When the task should run next.
     due_at: Option<Instant>,
     /// The times of the last turns, the oldest first.
@@ -32,7 +34,16 @@ impl TaskLag {
         }
     }
 
-    pub(super) const fn is_catching_up(&self) -> bool {
+    /// Returns whether there is no timer, or it would fire too late for this timeout.
+    #[inline]
+    pub(super) fn needs_timer_for(&self, timeout: Instant) -> bool {
+        match self.wakes_at {
+            None => true,
+            Some(wakes_at) => timeout < wakes_at && !self.is_catching_up(),
+        }
+    }
+
+    const fn is_catching_up(&self) -> bool {
         self.turns_to_catch_up > 0
     }
 
@@ -43,6 +54,8 @@ impl TaskLag {
 
     /// Counts a turn, and returns the time of the previous one.
     pub(super) fn on_timer_fired(&mut self, now: Instant) -> Instant {
+        self.wakes_at = None;
+
         let previous = self.turns[CATCH_UP_TURNS - 1];
         self.turns.rotate_left(1);
         self.turns[CATCH_UP_TURNS - 1] = now;
@@ -68,6 +81,7 @@ impl TaskLag {
         } else {
             timeout
         };
+        self.wakes_at = Some(due_at);
         self.due_at = Some(due_at.max(now));
         due_at
     }

@@ -210,13 +210,13 @@ impl<C> ManagedState<C> {
         }
         machine
             .next_timeout()
-            .is_some_and(|next| task.needs_timer_for(next))
+            .is_some_and(|next| task.lag.needs_timer_for(next))
     }
 
     /// Counts a turn of the task. One whole turn is enough for the reply that would save a dial.
     pub(super) fn on_timer_fired(&mut self, now: Instant) {
         if let Some(task) = &mut self.task {
-            let previous_turn = task.on_timer_fired(now);
+            let previous_turn = task.lag.on_timer_fired(now);
             self.machine.dial_if_due(now, previous_turn);
             // A key check fails no request either, and a restart leaves no time to catch up first.
             self.machine.send_due_key_check(now);
@@ -225,15 +225,19 @@ impl<C> ManagedState<C> {
 
     /// Returns up to when the task has read the replies that had arrived.
     pub(super) fn read_until(&self, now: Instant) -> Instant {
-        self.task.as_ref().map_or(now, |task| task.read_until(now))
+        self.task
+            .as_ref()
+            .map_or(now, |task| task.lag.read_until(now))
     }
 
+    /// Notes since when the task should have set its timer, if the next timeout needs a new one.
     #[inline]
     fn note_next_timeout(&mut self, now: Instant) {
         if let Some(task) = &mut self.task
             && let Some(timeout) = self.machine.next_timeout()
+            && task.lag.needs_timer_for(timeout)
         {
-            task.on_next_timeout(now, timeout);
+            task.lag.on_timer_needed(now);
         }
     }
 

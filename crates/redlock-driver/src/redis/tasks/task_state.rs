@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Waker;
 
-use redlock_core::Instant;
-
 use super::lag_rules::TaskLag;
 use super::replies::BatchCall;
 use crate::redis::rules::pipeline::BatchId;
@@ -21,9 +19,8 @@ pub(super) struct TaskState<C> {
     polls: u64,
     /// The task may have been woken for the replies to a call that it did not have yet.
     has_missed_call: bool,
-    /// The deadline of the task's timer.
-    wakes_at: Option<Instant>,
-    lag: TaskLag,
+    /// When the task's timer fires, and whether the task runs on time.
+    pub(super) lag: TaskLag,
     /// `None` while the task runs or is woken already.
     waker: Option<Waker>,
 }
@@ -42,7 +39,6 @@ impl<C> TaskState<C> {
             new_calls: Vec::new(),
             polls: 0,
             has_missed_call: false,
-            wakes_at: None,
             lag: TaskLag::default(),
             waker: None,
         }
@@ -93,45 +89,6 @@ impl<C> TaskState<C> {
     #[inline]
     pub(super) fn take_calls(&mut self, calls: &mut Vec<(BatchId, BatchCall)>) {
         calls.append(&mut self.new_calls);
-    }
-
-    /// Returns the deadline of a new timer for the machine's next `timeout`.
-    pub(super) fn set_timer(
-        &mut self,
-        now: Instant,
-        timeout: Instant,
-        awaits_reply: bool,
-    ) -> Instant {
-        let deadline = self.lag.plan_turn(now, timeout, awaits_reply);
-        self.wakes_at = Some(deadline);
-        deadline
-    }
-
-    /// Notes that the timer has fired, and returns when it did so before.
-    pub(super) fn on_timer_fired(&mut self, now: Instant) -> Instant {
-        self.wakes_at = None;
-        self.lag.on_timer_fired(now)
-    }
-
-    /// Notes since when the task should have set its timer, if this timeout needs a new one.
-    #[inline]
-    pub(super) fn on_next_timeout(&mut self, now: Instant, timeout: Instant) {
-        if self.needs_timer_for(timeout) {
-            self.lag.on_timer_needed(now);
-        }
-    }
-
-    /// Returns whether there is no timer, or it would fire too late for this timeout.
-    #[inline]
-    pub(super) fn needs_timer_for(&self, timeout: Instant) -> bool {
-        match self.wakes_at {
-            None => true,
-            Some(wakes_at) => timeout < wakes_at && !self.lag.is_catching_up(),
-        }
-    }
-
-    pub(super) fn read_until(&self, now: Instant) -> Instant {
-        self.lag.read_until(now)
     }
 
     /// Notes that the task has nothing to do until it is woken.
