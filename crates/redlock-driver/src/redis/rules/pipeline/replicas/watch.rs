@@ -286,12 +286,36 @@ impl ReplicaWatch {
             Some(_) | None => None,
         };
 
-        match list {
-            Some(list) if self.history.has_offsets() => {
-                self.on_offsets(asked_at, batch, list, reply, supervisor)
-            }
-            None if self.history.has_offsets() => self.on_count_beside_offsets(batch, reply),
-            Some(_) | None => self.on_count_alone(asked_at, batch, reply, supervisor),
+        let has_offsets = self.history.has_offsets();
+        if has_offsets && list.is_none() {
+            return self.on_count_beside_offsets(batch, reply);
+        }
+        if !has_offsets && reply.wait.is_some() {
+            self.history.on_count(reply.confirming());
+        }
+
+        let contact_query = self.history.rule_out(asked_at, supervisor);
+        let Some(awaited) = self.history.awaited(supervisor) else {
+            return self.go_on_alone(supervisor);
+        };
+
+        let offsets = list.and_then(|it| it.offset).zip(Some(awaited.reached));
+        let has_reached = offsets.is_some_and(|(written, reached)| reached >= written);
+        let are_counted = match list {
+            Some(list) if has_offsets => self.on_offsets(list, reply, awaited, supervisor),
+            Some(_) | None => self.on_count_alone(reply, awaited),
+        };
+
+        let is_confirmed = are_counted || has_reached;
+        if is_confirmed {
+            self.settle(batch);
+        }
+
+        Findings {
+            offsets,
+            failure: None,
+            contact_query,
+            event: self.review_left_out(is_confirmed, supervisor),
         }
     }
 
@@ -332,24 +356,10 @@ impl ReplicaWatch {
         Findings::default()
     }
 
-    /// Takes any reply of a primary that tells no offsets.
-    fn on_count_alone(
-        &mut self,
-        now: Instant,
-        batch: u64,
-        reply: &QueryReply,
-        supervisor: Supervisor<'_>,
-    ) -> Findings {
+    /// Takes any reply of a primary that tells no offsets. Returns whether its `WAIT` has counted
+    /// enough replicas.
+    fn on_count_alone(&mut self, reply: &QueryReply, awaited: Awaited) -> bool {
         let has_count = reply.wait.is_some();
-        if has_count {
-            self.history.on_count(reply.confirming());
-        }
-
-        let contact_query = self.history.rule_out(now, supervisor);
-        let Some(awaited) = self.history.awaited(supervisor) else {
-            return self.go_on_alone(supervisor);
-        };
-
         let is_confirmed = reply.confirming() >= awaited.needed;
         self.state = State::Confirming(Candidates {
             addresses: awaited.addresses,
@@ -359,30 +369,17 @@ impl ReplicaWatch {
             are_late: !is_confirmed && (has_count || self.are_late()),
         });
 
-        if is_confirmed {
-            self.settle(batch);
-        }
-        Findings {
-            contact_query,
-            event: self.review_left_out(is_confirmed, supervisor),
-            ..Findings::default()
-        }
+        is_confirmed
     }
 
-    /// Takes a reply whose list has offsets.
+    /// Takes a reply whose list has offsets. Returns whether its `WAIT` has counted enough candidates.
     fn on_offsets(
         &mut self,
-        now: Instant,
-        batch: u64,
         list: &Replication,
         reply: &QueryReply,
+        awaited: Awaited,
         supervisor: Supervisor<'_>,
-    ) -> Findings {
-        let contact_query = self.history.rule_out(now, supervisor);
-        let Some(awaited) = self.history.awaited(supervisor) else {
-            return self.go_on_alone(supervisor);
-        };
-
+    ) -> bool {
         let count = WaitCount::new(reply, list, &awaited);
         let others = list.online.len().saturating_sub(awaited.addresses.len());
         let needs_list = match supervisor {
@@ -407,17 +404,7 @@ impl ReplicaWatch {
             are_late: seem_late && count.beyond_others < awaited.needed,
         });
 
-        let written = list.offset.unwrap_or(u64::MAX);
-        let is_confirmed = count.candidates >= awaited.needed || awaited.reached >= written;
-        if is_confirmed {
-            self.settle(batch);
-        }
-        Findings {
-            offsets: Some((written, awaited.reached)),
-            failure: None,
-            contact_query,
-            event: self.review_left_out(is_confirmed, supervisor),
-        }
+        count.candidates >= awaited.needed
     }
 
     /// Returns for how many other replicas the next `WAIT` waits, if the last one has counted so many.
