@@ -31,23 +31,8 @@ pub(crate) fn encode(request: &Request, syntax: Syntax, out: &mut PackedPipeline
         (Syntax::Get, ..) => out.push([b"GET", key], 0),
         (Syntax::Pttl, ..) => out.push([b"PTTL", key], 0),
         // `EVAL` and `EVALSHA` are left: a request has all words that its plain commands need.
-        (_, token, ttl) => {
-            let words = LeaseWords {
-                token,
-                ttl,
-                replacement,
-            };
-            encode_script(request, syntax, words, out);
-        }
+        (_, token, ttl) => encode_script(request, syntax, token, ttl, replacement, out),
     }
-}
-
-/// The arguments that scripts have in common with plain commands.
-#[derive(Clone, Copy)]
-struct LeaseWords<'a> {
-    token: Option<&'a [u8]>,
-    ttl: Option<&'a [u8]>,
-    replacement: Option<&'a [u8]>,
 }
 
 /// Appends a request as the call of its script. Each script expects those of the keys and arguments
@@ -59,7 +44,9 @@ struct LeaseWords<'a> {
 fn encode_script(
     request: &Request,
     syntax: Syntax,
-    words: LeaseWords<'_>,
+    token: Option<&[u8]>,
+    ttl: Option<&[u8]>,
+    replacement: Option<&[u8]>,
     out: &mut PackedPipeline,
 ) {
     let details = request.details.as_deref();
@@ -71,8 +58,8 @@ fn encode_script(
     let proposal = proposal.map(|number| decimal(number, &mut proposal_digits));
     let ticket = request.ticket().map(|token| token.to_hex());
     let ticket = ticket.as_ref().map(|token| token.as_bytes());
-    let other_token = words.replacement.or(ticket);
-    let of_lease = [words.token, words.ttl, proposal, other_token];
+    let other_token = replacement.or(ticket);
+    let of_lease = [token, ttl, proposal, other_token];
     let further = request.arguments();
 
     let key_count = keys.len() + usize::from(fence_key.is_some());

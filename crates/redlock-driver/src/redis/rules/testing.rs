@@ -37,7 +37,7 @@ pub(super) fn outputs(out: &mut Outbox<()>) -> Vec<Output> {
 pub(super) fn results(out: &mut Outbox<()>) -> Vec<Result<Reply, Fault>> {
     let mut replies = VecDeque::new();
     out.take_replies(&mut replies);
-    replies.into_iter().map(|it| it.into_parts().2).collect()
+    replies.into_iter().map(|it| it.reply).collect()
 }
 
 /// Makes the reply to `INFO` from its fields, which spaces separate.

@@ -406,7 +406,7 @@ impl World {
             .extend((self.connections.len() > 2).then_some("several retired connections"));
         let mut replies = VecDeque::new();
         self.machine.take_replies(&mut replies);
-        for (name, _, reply) in replies.into_iter().map(|reply| reply.into_parts()) {
+        for (name, reply) in replies.into_iter().map(|it| (it.sink, it.reply)) {
             assert!(
                 self.awaited.remove(&name).is_some(),
                 "{name:?} has a second reply"
@@ -645,8 +645,9 @@ fn acquire_does_not_move_to_another_primary_behind_its_release() {
 
     let waiting = new.waiting().entries().iter().map(|entry| entry.sink);
     assert_eq!(Vec::from_iter(waiting), [Some(2)]);
-    let reply = replies_of(&mut new).pop_front().unwrap().into_parts();
-    assert_matches!(reply, (1, _, Err(Fault::NotExecuted(_))));
+    let delivery = replies_of(&mut new).pop_front().unwrap();
+    assert_eq!(delivery.sink, 1);
+    assert_matches!(delivery.reply, Err(Fault::NotExecuted(_)));
 }
 
 #[test]
@@ -663,8 +664,9 @@ fn acquire_that_waits_at_another_primary_is_not_written_behind_its_repeated_rele
 
     let waiting = machine.waiting().entries().iter().map(|entry| entry.sink);
     assert_eq!(Vec::from_iter(waiting), [Some(2)]);
-    let reply = replies_of(&mut machine).pop_front().unwrap().into_parts();
-    assert_matches!(reply, (1, _, Err(Fault::NotExecuted(_))));
+    let delivery = replies_of(&mut machine).pop_front().unwrap();
+    assert_eq!(delivery.sink, 1);
+    assert_matches!(delivery.reply, Err(Fault::NotExecuted(_)));
 }
 
 #[test]

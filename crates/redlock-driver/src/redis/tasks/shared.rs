@@ -264,7 +264,6 @@ impl<C> ManagedState<C> {
 
 /// Passes a reply to its caller. Returns the same as [`ReplySink::on_reply`].
 #[inline]
-pub(super) fn deliver(now: Instant, reply: Delivery<Sink>) -> usize {
-    let (sink, id, reply) = reply.into_parts();
-    sink.on_reply(now, id, reply)
+pub(super) fn deliver(now: Instant, delivery: Delivery<Sink>) -> usize {
+    delivery.sink.on_reply(now, delivery.id, delivery.reply)
 }

@@ -132,9 +132,9 @@ impl<C: Connection> UnmanagedConnection<C> {
         machine.take_replies(&mut replies);
         drop(machine);
 
-        for (sender, _, reply) in replies.into_iter().map(|reply| reply.into_parts()) {
+        for delivery in replies {
             // The caller may have gone away.
-            let _ = sender.send(reply);
+            let _ = delivery.sink.send(delivery.reply);
         }
 
         if let (Some(at), Some(runtime)) = (timeout, &self.runtime) {

@@ -80,9 +80,9 @@ pub(crate) struct EndedTry<S> {
 
 /// The reply for a caller.
 pub(crate) struct Delivery<S> {
-    sink: S,
-    id: CommandId,
-    reply: Result<Reply, Fault>,
+    pub(crate) sink: S,
+    pub(crate) id: CommandId,
+    pub(crate) reply: Result<Reply, Fault>,
 }
 
 impl Repeat {
@@ -431,11 +431,5 @@ impl<S> EndedTry<S> {
             Ok(_) => None,
             Err(fault) => Some(fault.clone()),
         }
-    }
-}
-
-impl<S> Delivery<S> {
-    pub(crate) fn into_parts(self) -> (S, CommandId, Result<Reply, Fault>) {
-        (self.sink, self.id, self.reply)
     }
 }

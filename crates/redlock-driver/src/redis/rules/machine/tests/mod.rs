@@ -142,7 +142,7 @@ impl Node {
 
         let mut replies = VecDeque::new();
         self.machine.take_replies(&mut replies);
-        for (number, _, result) in replies.into_iter().map(|it| it.into_parts()) {
+        for (number, result) in replies.into_iter().map(|it| (it.sink, it.reply)) {
             self.results[number] = Some(result);
         }
     }
