@@ -68,10 +68,8 @@ pub(crate) enum Output {
     /// Writes have begun to wait for a replica. Pass the result of `take_ack_waits` to their callers.
     Unacknowledged,
     Notice(Notice),
-    /// The server refuses `WAIT` with this error.
-    WaitRefused(Cause),
-    /// The server accepts `WAIT` again.
-    WaitAccepted,
+    /// The server refuses `WAIT` with this error. With `None`, it accepts `WAIT` again.
+    WaitRefusal(Option<Cause>),
     /// The server has this replica online, which is left out until it is seen again.
     ReplicaOnline(Arc<str>),
     /// The sentinels have begun a failover, or name another primary.

@@ -390,8 +390,7 @@ impl World {
                 | Output::QueryGuard(..)
                 | Output::Restarted(_)
                 | Output::NoAge { .. }
-                | Output::WaitRefused(_)
-                | Output::WaitAccepted
+                | Output::WaitRefusal(_)
                 | Output::ListReplicas
                 | Output::Notice(_)
                 | Output::ReplicaOnline(_)

@@ -52,11 +52,11 @@ impl ReportCoverage {
     pub(super) fn on_wait(&mut self, generation: u64, refusal: Option<Cause>) -> Option<Output> {
         if let Some(cause) = refusal {
             self.wait_refused_on = self.wait_refused_on.max(Some(generation));
-            return Some(Output::WaitRefused(cause));
+            return Some(Output::WaitRefusal(Some(cause)));
         }
 
         let ended_refusal = self.wait_refused_on.take_if(|last| generation > *last);
-        ended_refusal.map(|_| Output::WaitAccepted)
+        ended_refusal.map(|_| Output::WaitRefusal(None))
     }
 
     /// Notes that a reply was read which needs further reports.

@@ -297,7 +297,7 @@ fn other_reports_are_enough_up_to_the_connection_that_has_refused_wait() {
 #[test]
 fn refusal_ends_when_a_later_connection_accepts_wait() {
     let view = partial(100);
-    for (generation, expected) in [(2, vec![]), (3, vec![Output::WaitAccepted])] {
+    for (generation, expected) in [(2, vec![]), (3, vec![Output::WaitRefusal(None)])] {
         let evidence = &mut holding(grant());
         evidence.on_confirmation(NOW, &view, BATCH, refused());
         let outputs = evidence.on_confirmation(NOW, &view, batch(generation, 6), confirmed_by(""));
