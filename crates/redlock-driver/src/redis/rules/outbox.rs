@@ -216,6 +216,14 @@ impl<S> Outbox<S> {
         }
     }
 
+    /// Asks for a timeout at the earliest of these times, if there is any.
+    #[inline]
+    pub(crate) fn wake_at_earliest(&mut self, times: impl IntoIterator<Item = Instant>) {
+        for at in times {
+            self.wake_at(at);
+        }
+    }
+
     pub(crate) const fn timeout(&self) -> Option<Instant> {
         self.timeout
     }

@@ -461,9 +461,7 @@ impl<S> ConnectionSet<S> {
             for ended in connection.mark_stale(cause, &fails, &key_expiry) {
                 out.deliver(ended);
             }
-            for timeout in connection.entries().filter_map(|entry| entry.timeout) {
-                out.wake_at(timeout);
-            }
+            out.wake_at_earliest(connection.entries().filter_map(|entry| entry.timeout));
         }
     }
 

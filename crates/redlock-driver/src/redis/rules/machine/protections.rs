@@ -233,9 +233,7 @@ impl<S> NodeMachine<S> {
     /// Begins the redial that is due in a pause, or lets the writes go on after its end.
     pub(super) fn review_pause(&mut self, now: Instant) {
         let failover = self.protections.failover();
-        if let Some(at) = failover.next_timeout(now) {
-            self.out.wake_at(at);
-        }
+        self.out.wake_at_earliest(failover.next_timeout(now));
 
         if failover.is_paused() {
             if failover.is_redial_due(now) && self.phase.is_up() && self.dialer.is_idle() {

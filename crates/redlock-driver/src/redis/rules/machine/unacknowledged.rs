@@ -60,9 +60,7 @@ impl<S> NodeMachine<S> {
         let settled = connection.review_unacknowledged(now, &findings);
 
         let next_timeout = connection.next_unacknowledged_timeout(now);
-        if let Some(at) = next_timeout {
-            self.out.wake_at(at);
-        }
+        self.out.wake_at_earliest(next_timeout);
 
         if connection.take_recount(now) {
             self.out.push(Output::CountReplicas(generation));

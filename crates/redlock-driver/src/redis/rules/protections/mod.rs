@@ -493,7 +493,7 @@ impl<S> NodeProtections<S> {
             connection.set_mark(self.restart.mark().cloned());
         }
 
-        self.wake_for_key_check(node.out);
+        node.out.wake_at_earliest(self.next_key_check());
         self.plan_query(now, node);
     }
 
@@ -621,9 +621,8 @@ impl<S> NodeProtections<S> {
     /// Notes the end of a release that the primary has replied to.
     #[inline]
     pub(crate) fn on_released(&mut self, now: Instant, out: &mut Outbox<S>) {
-        if let Some(check_at) = self.failover.on_release(now) {
-            out.wake_at(check_at);
-        }
+        let check_at = self.failover.on_release(now);
+        out.wake_at_earliest(check_at);
     }
 
     /// Does what is due in the detection of a failover.
@@ -680,7 +679,7 @@ impl<S> NodeProtections<S> {
     /// Keeps the watch of a lease.
     pub(crate) fn park(&mut self, entry: Entry<S>, out: &mut Outbox<S>) {
         self.watches.park(entry, out);
-        self.wake_for_key_check(out);
+        out.wake_at_earliest(self.next_key_check());
     }
 
     /// Returns whether held leases must reach the server soon after a restart.
@@ -692,16 +691,10 @@ impl<S> NodeProtections<S> {
         self.has_watches().then(|| self.watches.next_check())
     }
 
-    fn wake_for_key_check(&self, out: &mut Outbox<S>) {
-        if let Some(at) = self.next_key_check() {
-            out.wake_at(at);
-        }
-    }
-
     /// Returns the next key check, which is due.
     pub(crate) fn take_key_check(&mut self, now: Instant, out: &mut Outbox<S>) -> Option<Request> {
         let check = self.watches.take_check(now)?;
-        self.wake_for_key_check(out);
+        out.wake_at_earliest(self.next_key_check());
         Some(check)
     }
 

@@ -96,9 +96,7 @@ impl<S> SentinelState<S> {
     /// Takes out the replies that have their evidence, and asks for a timeout for the others.
     pub(super) fn take_counted(&mut self, now: Instant, out: &mut Outbox<S>) -> Vec<HeldReply<S>> {
         let counted = self.evidence.take_counted(now, self.failover.view());
-        if let Some(review_at) = self.evidence.next_review() {
-            out.wake_at(review_at);
-        }
+        out.wake_at_earliest(self.evidence.next_review());
         counted
     }
 
