@@ -31,21 +31,16 @@ pub(crate) async fn find_contact<R: Connect>(
     asks_replicas: bool,
 ) -> Option<Contact> {
     let begun = runtime.now();
-    let attempt = Attempt::until(begun.saturating_add(PRIMARY_TIMEOUT));
-    let own_map = members.ask(runtime, primary, &attempt);
-    let (_, map) = timeout::timeout_at(runtime, attempt.deadline, own_map)
-        .await?
-        .ok()?;
+    let mut query = Query {
+        runtime,
+        members,
+        deadline: begun.saturating_add(PRIMARY_TIMEOUT),
+    };
+    let map = query.map_of(primary).await?;
 
     // The other members are about as far away as this one.
     let took = runtime.now().saturating_since(begun);
-    let deadline = runtime.now().saturating_add(MIN_TIMEOUT.max(3 * took));
-
-    let query = Query {
-        runtime,
-        members,
-        deadline,
-    };
+    query.deadline = runtime.now().saturating_add(MIN_TIMEOUT.max(3 * took));
     let replicas = async {
         if !asks_replicas {
             return None;
@@ -83,7 +78,7 @@ impl<R: Connect> Query<'_, R> {
         true
     }
 
-    async fn map_of(&self, member: &Arc<str>) -> Option<SlotMap> {
+    async fn map_of(&self, member: &str) -> Option<SlotMap> {
         let attempt = Attempt::until(self.deadline);
         let reply = self.members.ask(self.runtime, member, &attempt);
         let reply = timeout::timeout_at(self.runtime, self.deadline, reply).await?;

@@ -293,12 +293,19 @@ impl SyntaxNegotiation {
                 if is_delete || rejection != Rejection::Unclear {
                     self.tried.insert(syntax);
                 }
-                self.next_delete(
-                    capabilities,
-                    request,
-                    may_resend,
-                    Rejected { rejection, reply },
-                )
+
+                // The first rejection, that of the script, is kept: it helps the user more than
+                // "unknown command" for a later syntax.
+                let rejected = Rejected { rejection, reply };
+                let first = self.rejected.get_or_insert_with(|| Box::new(rejected));
+                if let Some(next) = capabilities.best(&DELETE, self.tried)
+                    && may_resend()
+                {
+                    self.step = NegotiationStep::DeleteFirst(next);
+                    return Next::Again(first.fault());
+                }
+
+                self.give_up(request, NOT_EXECUTED)
             }
             // The delete has worked, so the lease could be released.
             (None, Ok(Reply::Int(_))) if is_delete => {
@@ -313,27 +320,6 @@ impl SyntaxNegotiation {
             // The acquire's script has run, or there is a failure that no other syntax would avoid.
             (_, reply) => Next::Done(reply),
         }
-    }
-
-    /// Goes on to the next syntax of the delete before an acquire, or gives up if there is none.
-    fn next_delete(
-        &mut self,
-        capabilities: &Capabilities,
-        request: &Request,
-        may_resend: impl FnOnce() -> bool,
-        rejected: Rejected,
-    ) -> Next {
-        // The first rejection, that of the script, is kept: it helps the user more than "unknown
-        // command" for a later syntax.
-        let first = self.rejected.get_or_insert_with(|| Box::new(rejected));
-
-        if let Some(syntax) = capabilities.best(&DELETE, self.tried)
-            && may_resend()
-        {
-            self.step = NegotiationStep::DeleteFirst(syntax);
-            return Next::Again(first.fault());
-        }
-        self.give_up(request, NOT_EXECUTED)
     }
 
     /// Returns why the server takes no syntax. One that knows no `EVAL` is first asked whether it

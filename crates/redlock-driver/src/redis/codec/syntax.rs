@@ -225,17 +225,6 @@ impl Capabilities {
         }
     }
 
-    /// Learns from the reply to a script for several requests. A success shows in either syntax
-    /// that the server has the script. An error is no rejection, because it may be caused by
-    /// joining.
-    pub(crate) fn learn_from_joined(
-        &mut self,
-        script: &'static Description,
-        reply: &Result<Reply, Fault>,
-    ) {
-        self.learn(script, Syntax::Eval, reply, None);
-    }
-
     /// Learns from a command that has got no reply.
     fn learn_from_fault(&mut self, description: &Description, syntax: Syntax, fault: &Fault) {
         // The connection may lead to another server from here on.

@@ -120,7 +120,10 @@ pub(super) fn read<S>(
 ) -> Next {
     // All deletes get the same reply, so only the first learns whether the server has the script.
     if place.index == 0 {
-        capabilities.learn_from_joined(&SCRIPT, &reply);
+        // A success shows that in either syntax. An error is no rejection, because it may be caused
+        // by joining.
+        let rejection = None;
+        capabilities.learn(&SCRIPT, Syntax::Eval, &reply, rejection);
     }
 
     let is_deleted = match reply {
