@@ -20,6 +20,7 @@ use crate::redis::rules::pipeline::Pipeline;
 use crate::request::{LeaseStage, Request, Role};
 
 /// What a node knows of the silence of its server.
+#[derive(Default)]
 pub(crate) struct SilenceTimer {
     /// From when the current connection counts as idle. It never gets earlier.
     idle_at: Instant,
@@ -56,15 +57,9 @@ pub(crate) enum DialTime {
 impl SilenceTimer {
     pub(crate) fn new(is_tls: bool) -> Self {
         Self {
-            idle_at: Instant::EPOCH,
-            idle_despite_checks_at: None,
-            limit: Duration::ZERO,
-            expires_at: Instant::EPOCH,
             round_trip: MAX_ROUND_TRIP,
             handshake: is_tls.then_some(Duration::ZERO),
-            replacements: 0,
-            has_release: false,
-            lease_ends_at: Instant::EPOCH,
+            ..Self::default()
         }
     }
 

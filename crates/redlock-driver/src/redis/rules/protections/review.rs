@@ -12,6 +12,7 @@ use crate::redis::sentinel::rules::replicas::Candidates;
 use crate::request::{Hazard, LoggedOnce, NodeSettings, OffReason, Protection, Protections};
 
 /// What one node has concluded from the replies of its server.
+#[derive(Default)]
 pub(crate) struct ProtectionReview {
     settings: NodeSettings,
     /// Whether holders read their keys, and so hear of a restart or an eviction in time.
@@ -38,10 +39,7 @@ impl ProtectionReview {
     pub(crate) fn new(settings: NodeSettings) -> Self {
         Self {
             settings,
-            short_guard: Protection::Unknown,
-            has_online_replica: false,
-            last_online: Vec::new(),
-            last: Protections::default(),
+            ..Self::default()
         }
     }
 

@@ -39,7 +39,7 @@ pub(crate) struct ReplicaHistory {
     written_at: Instant,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct Replica {
     address: Arc<str>,
     progress: Progress,
@@ -54,9 +54,10 @@ struct Replica {
 }
 
 /// How much of the replication stream a replica has acknowledged.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Progress {
     /// The primary tells no offsets.
+    #[default]
     Unknown,
     /// Nothing, since a time at which nothing was written.
     BeganEmpty,
@@ -66,8 +67,9 @@ enum Progress {
 }
 
 /// The connection of a replica to the primary. Only in a cluster is a replica awaited without one.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Link {
+    #[default]
     Online,
     /// It has ended while the replica answered.
     Closed,
@@ -491,16 +493,10 @@ enum ReplicaVerdict {
 }
 
 impl Replica {
-    const fn new(address: Arc<str>) -> Self {
+    fn new(address: Arc<str>) -> Self {
         Self {
             address,
-            progress: Progress::Unknown,
-            heard_at: Instant::EPOCH,
-            silence: Duration::ZERO,
-            has_missed_ack: false,
-            link: Link::Online,
-            has_caught_up: false,
-            is_ruled_out: false,
+            ..Self::default()
         }
     }
 

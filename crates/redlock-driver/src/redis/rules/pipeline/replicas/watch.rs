@@ -21,6 +21,7 @@ use crate::redis::codec::{ListSource, OnlineReplica, Replication};
 use crate::redis::rules::pipeline::query::{Query, QueryReply, Topics, Wait};
 
 /// What one connection knows of the replicas of its server.
+#[derive(Default)]
 pub(crate) struct ReplicaWatch {
     state: State,
     /// The command that lists the replicas, and whether the server's reply to it does.
@@ -38,8 +39,10 @@ pub(crate) struct ReplicaWatch {
     waits_with_others: u8,
 }
 
+#[derive(Default)]
 enum State {
     /// No candidate is known, all are ruled out, or the server refuses `WAIT`.
+    #[default]
     Alone,
     Confirming(Candidates),
 }
@@ -81,15 +84,9 @@ pub(crate) enum ReplicaEvent {
 impl ReplicaWatch {
     pub(crate) fn new(list: Topics) -> Self {
         Self {
-            state: State::Alone,
             list,
             has_list: true,
-            settled_batch: 0,
-            round_trip: None,
-            history: ReplicaHistory::default(),
-            left_out: Vec::new(),
-            recount: Recount::default(),
-            waits_with_others: 0,
+            ..Self::default()
         }
     }
 
