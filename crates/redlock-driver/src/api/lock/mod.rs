@@ -61,6 +61,7 @@ use crate::wait::AcquireMode;
 /// manager.lock("lock:report");
 /// # }
 /// ```
+#[derive(Clone)]
 #[must_use = "this locks nothing until you call a method such as `run` or `acquire`"]
 pub struct Lock<R> {
     acquirer: Arc<Acquirer<R>>,
@@ -654,22 +655,6 @@ impl<R: Runtime> Lock<R> {
                 .count_failed_call(error, is_whole_call);
         };
         acquired.map(Lease::into_use).inspect_err(count)
-    }
-}
-
-impl<R> Clone for Lock<R> {
-    fn clone(&self) -> Self {
-        Self {
-            acquirer: Arc::clone(&self.acquirer),
-            resource: Arc::clone(&self.resource),
-            several: self.several.clone(),
-            fencing: self.fencing.clone(),
-            shares_counter: self.shares_counter,
-            label: self.label.clone(),
-            builder: self.builder.clone(),
-            spec: self.spec.clone(),
-            logged: self.logged.clone(),
-        }
     }
 }
 

@@ -55,6 +55,7 @@ use crate::wait::AcquireMode;
 /// # Ok(())
 /// # }
 /// ```
+#[derive(Clone)]
 #[must_use = "this locks nothing until you call a method such as `run` or `acquire`"]
 pub struct Locks<R> {
     parts: Arc<[Lock<R>]>,
@@ -237,14 +238,6 @@ impl<R: Runtime> Locks<R> {
         }
 
         Ok(())
-    }
-}
-
-impl<R> Clone for Locks<R> {
-    fn clone(&self) -> Self {
-        Self {
-            parts: Arc::clone(&self.parts),
-        }
     }
 }
 
