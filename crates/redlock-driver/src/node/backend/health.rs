@@ -18,6 +18,7 @@ use crate::runtime::{AnyRuntime, Runtime as _, lock, timeout};
 ///
 /// It has no timer. It notices a missing reply when a caller reaches its deadline or gives up, and
 /// when the state is read.
+#[derive(Default)]
 pub(super) struct Observer {
     name: Arc<str>,
     tracker: HealthTracker,
@@ -59,8 +60,7 @@ impl Observer {
     pub(super) fn new(name: Arc<str>) -> Arc<Self> {
         Arc::new(Self {
             name,
-            tracker: HealthTracker::default(),
-            requests: Mutex::default(),
+            ..Self::default()
         })
     }
 

@@ -174,8 +174,7 @@ impl BackendOptions {
 pub(super) struct SharedHealth {
     server: Arc<HealthTracker>,
     shards: Arc<ClusterHealth>,
-    /// `None` if the requests go on through another node, which sees their replies.
-    observer: Option<Arc<Observer>>,
+    observer: Arc<Observer>,
     last_restart: Arc<LastRestart>,
 }
 
@@ -183,7 +182,7 @@ impl SharedHealth {
     /// Makes the state of an unused node, whose changes are logged with this name.
     pub(super) fn new(name: &Arc<str>) -> Self {
         Self {
-            observer: Some(Observer::new(Arc::clone(name))),
+            observer: Observer::new(Arc::clone(name)),
             ..Self::default()
         }
     }

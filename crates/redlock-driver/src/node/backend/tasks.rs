@@ -23,7 +23,7 @@ pub(in crate::node) struct RequestTasks {
     destination: Destination,
     runtime: Option<AnyRuntime>,
     tasks: Arc<Mutex<Tasks>>,
-    observer: Option<Arc<Observer>>,
+    observer: Arc<Observer>,
     leftovers: Arc<LeftoverReleases>,
 }
 
@@ -79,7 +79,7 @@ impl RequestTasks {
             destination,
             runtime: options.runtime.clone(),
             tasks: Arc::default(),
-            observer: options.health.observer.clone(),
+            observer: Arc::clone(&options.health.observer),
             leftovers: Arc::clone(&options.leftovers),
         }
     }
@@ -93,11 +93,10 @@ impl RequestTasks {
         reply_timeout: Duration,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<> {
         let mut expected = None;
-        if let Some(observer) = &self.observer
-            && let Some(runtime) = &self.runtime
-        {
+        if let Some(runtime) = &self.runtime {
             let now = now.unwrap_or_else(|| runtime.now());
-            expected = observer.expect(runtime, now, request.deadline, reply_timeout);
+            let deadline = request.deadline;
+            expected = self.observer.expect(runtime, now, deadline, reply_timeout);
         }
 
         let reply = self.target.start(request);
@@ -187,15 +186,12 @@ impl Backend for RequestTasks {
     }
 
     fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>) {
-        match &self.observer {
-            Some(observer) => (observer.state(now, self.target.quarantine()), None),
-            None => (NodeState::Unused, None),
-        }
+        (self.observer.state(now, self.target.quarantine()), None)
     }
 
     fn handle_timeout(&self) {
-        if let (Some(observer), Some(runtime)) = (&self.observer, &self.runtime) {
-            observer.handle_timeout(runtime.now());
+        if let Some(runtime) = &self.runtime {
+            self.observer.handle_timeout(runtime.now());
         }
     }
 
