@@ -7,8 +7,8 @@ use futures_util::stream::BoxStream;
 use redlock_core::{Fault, Instant, Quarantine};
 
 use super::memory_guard::MemoryGuard;
-use super::tasks::{Destination, ReplyFuture, RequestTasks, Target};
-use super::{BackendOptions, Services};
+use super::tasks::{Destination, RequestTasks, Target};
+use super::{BackendOptions, ReplyFuture, Services};
 use crate::node::memory::MemoryServer;
 use crate::request::{KeyWatch, Request};
 use crate::runtime::{Runtime, lock};

@@ -7,7 +7,7 @@ use std::task::Poll;
 
 use redlock_core::{Fault, Instant, Problem, Reply, Token};
 
-use super::tasks::ReplyFuture;
+use super::ReplyFuture;
 use crate::node::memory::MemoryServer;
 use crate::request::{Request, RequestKind};
 use crate::runtime::{Runtime, lock};

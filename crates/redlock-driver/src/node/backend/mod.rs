@@ -52,10 +52,7 @@ pub(super) trait Backend: Send + Sync {
         options: SendOptions,
     ) -> Result<RequestId, Box<Request>>;
 
-    fn send_and_wait(
-        self: Arc<Self>,
-        request: &Request,
-    ) -> BoxFuture<'static, Result<Reply, Fault>>;
+    fn send_and_wait(self: Arc<Self>, request: &Request) -> ReplyFuture;
 
     fn cancel(&self, request: RequestId);
 
@@ -134,6 +131,9 @@ pub(super) trait Services: Send + Sync {
 pub(super) struct Inherited;
 
 impl Services for Inherited {}
+
+/// Resolves to the reply to a request, however late.
+pub(super) type ReplyFuture = BoxFuture<'static, Result<Reply, Fault>>;
 
 /// The name of each primary, and a future that connects to it.
 pub(crate) type Primaries = Vec<(Arc<str>, BoxFuture<'static, Result<AnyConnection, Cause>>)>;

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{FutureExt as _, TryFutureExt as _};
-use redlock_core::{Cause, Fault, Instant, Reply};
+use redlock_core::{Cause, Instant};
 
-use super::{Backend, BackendOptions, Primaries, Services};
+use super::{Backend, BackendOptions, Primaries, ReplyFuture, Services};
 use crate::redis::socket::AnyConnection;
 use crate::redis::{
     ClusterConnection, Connect, Endpoint, ManagedConnection, ManagedOptions, Split, SplitSearch,
@@ -258,10 +258,7 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
         Ok(pack_id(index, id))
     }
 
-    fn send_and_wait(
-        self: Arc<Self>,
-        request: &Request,
-    ) -> BoxFuture<'static, Result<Reply, Fault>> {
+    fn send_and_wait(self: Arc<Self>, request: &Request) -> ReplyFuture {
         let request = request.clone();
         Box::pin(async move {
             let send =

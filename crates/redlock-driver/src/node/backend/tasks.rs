@@ -11,7 +11,7 @@ use futures_util::future::{AbortHandle, Abortable, BoxFuture};
 use redlock_core::{CommandId, Fault, Instant, Problem, Quarantine, Reply};
 
 use super::health::Observer;
-use super::{Backend, BackendOptions, Services};
+use super::{Backend, BackendOptions, ReplyFuture, Services};
 use crate::request::{
     LeftoverReleases, NodeState, ReplySink, Request, RequestId, Role, SendOptions,
 };
@@ -49,9 +49,6 @@ pub(super) enum Destination {
     Etcd,
     OtherTransport,
 }
-
-/// Resolves to the reply to a request, however late.
-pub(super) type ReplyFuture = BoxFuture<'static, Result<Reply, Fault>>;
 
 #[derive(Default)]
 struct Tasks {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use redlock_core::Cause;
 
-use super::tasks::{Destination, ReplyFuture, RequestTasks, Target};
-use super::{BackendOptions, Services};
+use super::tasks::{Destination, RequestTasks, Target};
+use super::{BackendOptions, ReplyFuture, Services};
 use crate::redis::socket::AnyConnection;
 use crate::redis::{Connection, UnmanagedConnection};
 use crate::request::{OpenReleases, Request};

@@ -8,8 +8,8 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, Stream as _};
 use redlock_core::{Cause, CommandExtras, Problem};
 
-use super::tasks::{Destination, ReplyFuture, RequestTasks, Target};
-use super::{BackendOptions, Services};
+use super::tasks::{Destination, RequestTasks, Target};
+use super::{BackendOptions, ReplyFuture, Services};
 use crate::node::transport::Transport;
 use crate::request::{KeyState, KeyWatch, Request, ValueDigest};
 
