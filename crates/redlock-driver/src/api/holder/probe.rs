@@ -17,7 +17,7 @@ use super::reader::{HolderReader, HolderResult};
 use crate::lease::{Asked, Context};
 use crate::node::send_until_deadline;
 use crate::request::description::TRIAL;
-use crate::request::{Request, Role};
+use crate::request::{Request, Role, key_beside};
 use crate::runtime::{Runtime, fork, timeout};
 
 /// One trial at one node.
@@ -145,7 +145,7 @@ impl<R: Runtime> HolderReader<R> {
             id: CommandId::new(0),
             node: NodeId::new(0),
             deadline,
-            key: trial_key(&trial.resource).into(),
+            key: key_beside(&trial.resource, "probe").into(),
             intent: Intent::SetNxPx {
                 token: Token::from_bytes(token),
                 ttl: Ttl::from_millis(1)?,
@@ -203,15 +203,4 @@ impl<R: Runtime> HolderReader<R> {
             Purpose::Retry => refusals.on_retrial(now, trial.node, &trial.resource, asked, reply),
         }
     }
-}
-
-/// Returns the key of a trial. It begins with the resource, so the same access rules cover it. On a
-/// Cluster it has the slot of the resource, unless that has braces that are no tag.
-fn trial_key(resource: &str) -> String {
-    let tag = if resource.contains(['{', '}']) {
-        "probe"
-    } else {
-        resource
-    };
-    format!("{resource}:redlock-probe:{{{tag}}}")
 }

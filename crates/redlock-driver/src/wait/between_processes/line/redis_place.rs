@@ -21,7 +21,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant, NodeId, Reply};
 
 use super::place::PositionSender;
 use crate::node::Node;
-use crate::request::{Description, KeyState, KeyWatch, Request, SendOptions};
+use crate::request::{Description, KeyState, KeyWatch, Request, SendOptions, key_beside};
 use crate::runtime::{Runtime, fork, timeout};
 use crate::wait::times::{PLACE_RENEWAL_INTERVAL, place_ttl, reply_timeout};
 
@@ -405,13 +405,7 @@ fn line_key(resource: &str, is_cluster: bool) -> String {
         return line_key(&resource.replacen('{', "{line}{", 1), is_cluster);
     }
 
-    // A name with braces cannot be a hash tag itself.
-    let tag = if resource.contains(['{', '}']) {
-        "line"
-    } else {
-        resource
-    };
-    format!("{resource}:redlock-line:{{{tag}}}")
+    key_beside(resource, "line")
 }
 
 static SCRIPT: Description = Description::new(include_str!("place.lua"));
