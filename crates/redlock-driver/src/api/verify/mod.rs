@@ -211,27 +211,6 @@ async fn examine_node<R: Runtime>(
     deadline: Instant,
     operation_timeout: Duration,
 ) -> (NodeFacts, Vec<Finding>) {
-    let began = runtime.now();
-    let (facts, slow_connection) =
-        query_node(runtime, node, &key, deadline, operation_timeout).await;
-    let query_time = runtime.now().saturating_since(began);
-
-    // The search comes second, because its connections would slow down the one that is timed, or
-    // take its place at a server that is near its `maxclients`.
-    let split = split::find_split(runtime, node, &facts, key, query_time, deadline).await;
-
-    (facts, split.into_iter().chain(slow_connection).collect())
-}
-
-/// Returns the facts of a node, and a finding if connecting to one of its servers takes longer than
-/// `operation_timeout`.
-async fn query_node<R: Runtime>(
-    runtime: &R,
-    node: &Node,
-    key: &str,
-    deadline: Instant,
-    operation_timeout: Duration,
-) -> (NodeFacts, Option<Finding>) {
     let connect_times = Mutex::new(Vec::new());
     let on_connected = || {
         if let Some(time_and_steps) = node.time_to_connect() {
@@ -239,11 +218,13 @@ async fn query_node<R: Runtime>(
         }
     };
 
-    let servers = query_servers(runtime, node, key, deadline, &on_connected);
+    let began = runtime.now();
+    let servers = query_servers(runtime, node, &key, deadline, &on_connected);
     let (servers, check) = join(servers, within(runtime, deadline, node.check())).await;
+    let query_time = runtime.now().saturating_since(began);
 
     let slowest = lock(&connect_times).drain(..).max();
-    let finding = match slowest {
+    let slow_connection = match slowest {
         Some((time, steps)) if time > operation_timeout => {
             let kind = FindingKind::SlowConnection { time, steps };
             Some(Finding::at(node.name(), Severity::Warning, kind))
@@ -255,7 +236,12 @@ async fn query_node<R: Runtime>(
     let mut facts = NodeFacts::new(name, servers, check, node.abilities().min_ttl);
     facts.can_await_replicas = node.abilities().accepts_replicas;
     facts.has_plain_url = node.has_plain_url();
-    (facts, finding)
+
+    // The search comes second, because its connections would slow down the one that is timed, or
+    // take its place at a server that is near its `maxclients`.
+    let split = split::find_split(runtime, node, &facts, key, query_time, deadline).await;
+
+    (facts, split.into_iter().chain(slow_connection).collect())
 }
 
 /// Finds the primaries of a node, and asks each for its facts. Calls `on_connected` after each step

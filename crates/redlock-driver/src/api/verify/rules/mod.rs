@@ -161,16 +161,11 @@ fn check_server(
     }
 
     let ttl = config.ttl().as_duration();
+    let uptime = server.uptime;
     // The uptime is the difference of two readings in whole seconds, so it may be almost one second
     // too long.
-    if server.has(UPTIME) && server.uptime.saturating_sub(Duration::from_secs(1)) < ttl {
-        add(
-            Severity::Warning,
-            FindingKind::Young {
-                uptime: server.uptime,
-                ttl,
-            },
-        );
+    if server.has(UPTIME) && uptime.saturating_sub(Duration::from_secs(1)) < ttl {
+        add(Severity::Warning, FindingKind::Young { uptime, ttl });
     }
 }
 
@@ -280,10 +275,9 @@ fn check_same_cluster(servers: &[NamedServer<'_>], findings: &mut Vec<Finding>) 
 fn check_clocks(servers: &[NamedServer<'_>], config: &Config, findings: &mut Vec<Finding>) {
     // `clock` is the offset of a server's clock from ours. It is zero if it could not be read.
     let with_clock = servers.iter().filter(|(_, server)| !server.clock.is_zero());
-    let Some((slow_name, slow)) = with_clock.clone().min_by_key(|(_, server)| server.clock) else {
-        return;
-    };
-    let Some((fast_name, fast)) = with_clock.max_by_key(|(_, server)| server.clock) else {
+    let slowest = with_clock.clone().min_by_key(|(_, server)| server.clock);
+    let fastest = with_clock.max_by_key(|(_, server)| server.clock);
+    let (Some((slow_name, slow)), Some((fast_name, fast))) = (slowest, fastest) else {
         return;
     };
 
