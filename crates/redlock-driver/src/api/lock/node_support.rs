@@ -15,17 +15,6 @@ impl<R: Runtime> Acquirer<R> {
         self.context().nodes.iter().any(Node::has_sentinels)
     }
 
-    /// Whether all nodes get the numbers that fenced acquires propose.
-    pub(crate) fn supports_extras(&self) -> bool {
-        self.context().nodes.iter().all(Node::supports_extras)
-    }
-
-    /// Whether all nodes can lock several resources in one step.
-    pub(crate) fn supports_several_resources(&self) -> bool {
-        let mut nodes = self.context().nodes.iter();
-        nodes.all(|node| node.abilities().supports_several_resources)
-    }
-
     /// Whether a node refuses fencing tokens that follow the clock.
     pub(crate) fn refuses_fencing_by_clock(&self) -> bool {
         store_of(&self.context().nodes) == Store::Etcd

@@ -7,6 +7,7 @@ use redlock_core::{ConfigError, Error, FencingUnsupported, LeaseSpec};
 use super::Lock;
 use super::acquire::Acquirer;
 use crate::node::store_of;
+use crate::node::transport::Transport as _;
 use crate::redis::slot_rules::hash_slot;
 use crate::request::NodeSettings;
 use crate::runtime::Runtime;
@@ -53,7 +54,7 @@ impl<R: Runtime> Lock<R> {
         // the clock. The proposal is an extra of the command.
         let nodes = spec.nodes().len();
         let needs_extras = nodes > 1 || spec.config().fencing_by_clock();
-        if needs_extras && !self.acquirer.supports_extras() {
+        if needs_extras && !self.acquirer.context().nodes.supports_extras() {
             return Err(FencingUnsupported { nodes }.into());
         }
 
@@ -91,7 +92,7 @@ impl<R: Runtime> Lock<R> {
 
     /// Checks whether the nodes can lock all of these resources in one step.
     fn check_several(&self, resources: &[Arc<str>]) -> Result<(), ConfigError> {
-        if !self.acquirer.supports_several_resources() {
+        if !self.acquirer.context().nodes.supports_several_resources() {
             return Err(ConfigError::SeveralResourcesUnsupported);
         }
         if !self.acquirer.is_cluster() {

@@ -32,6 +32,7 @@ pub(crate) use self::trial::Tried;
 use crate::api::lease::Lease;
 use crate::api::manager::Manager;
 use crate::node::Node;
+use crate::node::transport::Transport as _;
 use crate::runtime::{Runtime, cooperative, fork, lock, timeout};
 
 /// The result of [`Manager::verify`](crate::Manager::verify).
@@ -188,7 +189,7 @@ impl<R: Runtime> Manager<R> {
 
         // On several nodes, the client always proposes a number, as an extra of its command.
         if nodes.len() > 1 {
-            if trial.has_fencing() && !self.acquirer().supports_extras() {
+            if trial.has_fencing() && !nodes.supports_extras() {
                 return Err(unsupported);
             }
             return Ok(!refuses_clock);
