@@ -44,7 +44,7 @@ impl<R: Runtime> Manager<R> {
 
         // A node that replies may still refuse leases.
         if !matches!(state, NodeState::Down { .. })
-            && let Some(refusing) = self.acquirer().context().refusals.state(now, index)
+            && let Some(refusing) = self.context().refusals.state(now, index)
         {
             state = refusing;
         }

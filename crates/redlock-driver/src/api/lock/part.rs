@@ -104,10 +104,6 @@ impl<R: Runtime> Lock<R> {
         self.acquirer.defaults().nodes()
     }
 
-    pub(crate) fn is_on_cluster(&self) -> bool {
-        self.acquirer.is_cluster()
-    }
-
     pub(crate) fn runtime(&self) -> &R {
         self.acquirer.runtime()
     }

@@ -403,7 +403,7 @@ fn waited_in_vain(mut failure: NotAcquired) -> NotAcquired {
 
 /// Whether the other resources would fail alike, because they have the same nodes.
 fn is_common<R: Runtime>(lock: &Lock<R>, failure: &NotAcquired) -> bool {
-    failure.is_unreachable() && !lock.is_on_cluster()
+    failure.is_unreachable() && !lock.acquirer().is_cluster()
 }
 
 /// The failure to report if no resource was acquired: the first that is not because another client

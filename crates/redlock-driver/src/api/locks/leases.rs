@@ -109,7 +109,7 @@ impl<R: Runtime> Leases<R> {
     ) -> Result<T, PartError> {
         let mut pause = WorkPause::default();
         let leases = self.parts.iter().map(Lease::inner);
-        let work = poll_fn(move |cx| match self.parts.first() {
+        let work = poll_fn(move |cx| match leases.clone().next() {
             Some(first) => {
                 pause.poll_work(cx, first.runtime().now(), leases.clone(), work.as_mut())
             }

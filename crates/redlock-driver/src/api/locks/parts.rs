@@ -32,7 +32,8 @@ pub fn check<'a, R: Runtime>(
 /// Extends all leases, or none if the ttl is out of bounds for one.
 pub async fn extend<R: Runtime>(leases: Vec<&Lease<R>>, ttl: Duration) -> Result<(), PartError> {
     for (part, lease) in leases.iter().enumerate() {
-        lease
+        let config = lease.inner().spec().config();
+        config
             .check_ttl(ttl)
             .map_err(|error| PartError::new(part, lease.resource(), error.into()))?;
     }
@@ -73,7 +74,7 @@ pub fn common_error(error: Error) -> PartError {
 pub(super) fn first_end<'a, R: Runtime>(
     leases: impl Iterator<Item = &'a Lease<R>> + Clone,
 ) -> Option<(usize, Duration)> {
-    let clock = leases.clone().next()?.runtime();
+    let clock = leases.clone().next()?.inner().runtime();
 
     loop {
         let begun = clock.now();

@@ -21,7 +21,6 @@ use crate::api::locks::AnyLock;
 use crate::lease::{Context, Counters, OldestLease, Stats};
 use crate::node::{IntoNode, Node, store_of};
 use crate::runtime::{Runtime, fork, lock};
-use crate::wait::Lines;
 
 /// The connections to Redis, and the settings with which locks start.
 ///
@@ -503,15 +502,11 @@ impl<R: Runtime> Manager<R> {
         &self.context().counters
     }
 
-    pub(crate) fn lines(&self) -> &Arc<Lines> {
-        &self.context().lines
-    }
-
     pub(crate) fn acquirer(&self) -> &Acquirer<R> {
         &self.acquirer
     }
 
-    fn context(&self) -> &Arc<Context<R>> {
+    pub(crate) fn context(&self) -> &Arc<Context<R>> {
         self.acquirer().context()
     }
 
