@@ -5,7 +5,7 @@ use redlock_core::{Cause, CauseKind, Problem};
 
 /// Remembers the failures that the log has. `S` says what has failed, for an owner that forgets
 /// failures one by one.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct LoggedFailures<S = ()>(Vec<(CauseClass, S)>);
 
 /// What makes two causes the same. Their texts do not serve for that, because they contain times.
@@ -46,12 +46,6 @@ impl<S: PartialEq> LoggedFailures<S> {
     #[inline]
     pub(crate) fn clear(&mut self) {
         self.0.clear();
-    }
-}
-
-impl<S> Default for LoggedFailures<S> {
-    fn default() -> Self {
-        Self(Vec::new())
     }
 }
 

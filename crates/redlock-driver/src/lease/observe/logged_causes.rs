@@ -13,7 +13,7 @@ use crate::runtime::lock;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LoggedCauses(Arc<Mutex<LoggedFailures<Subject>>>);
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Default, PartialEq)]
 struct Subject {
     node: Arc<str>,
     /// The resource for which the node has last failed in one way.
