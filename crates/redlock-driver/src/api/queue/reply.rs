@@ -2,7 +2,7 @@
 //! the reply.
 
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures_channel::oneshot;
 use futures_util::FutureExt as _;
@@ -70,9 +70,7 @@ impl<'a> PendingScript<'a> {
     }
 
     pub(super) fn poll_reply(&mut self, cx: &mut Context<'_>) -> Poll<Result<Reply, Fault>> {
-        let Poll::Ready(reply) = self.reply.poll_unpin(cx) else {
-            return Poll::Pending;
-        };
+        let reply = ready!(self.reply.poll_unpin(cx));
 
         self.id = None;
         Poll::Ready(reply.unwrap_or_else(|_| Err(Fault::Unknown(Problem::NoRuntime.cause()))))

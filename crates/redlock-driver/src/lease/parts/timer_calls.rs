@@ -34,9 +34,7 @@ impl TimerCalls {
     /// Notes that the lease needs a call within a task of the runtime. Returns whether the timer
     /// must be told.
     pub(crate) const fn request_runtime(&mut self) -> bool {
-        let is_new = !self.awaits_runtime;
-        self.awaits_runtime = true;
-        is_new
+        !std::mem::replace(&mut self.awaits_runtime, true)
     }
 
     pub(crate) const fn on_runtime_done(&mut self) {

@@ -69,12 +69,8 @@ impl LeaseTurn {
     /// Returns the series that is to learn of other clients from this lease. A caller without a
     /// permit joins no line, and may be refused because of its own manager, so its view must not
     /// replace what the series knows.
-    pub(crate) const fn series_to_inform(&self) -> Option<SeriesId> {
-        if self.permit().is_some() {
-            self.series
-        } else {
-            None
-        }
+    pub(crate) fn series_to_inform(&self) -> Option<SeriesId> {
+        self.permit().and(self.series)
     }
 
     /// Notes that the lease belongs to the series of a pool too.
