@@ -459,7 +459,7 @@ impl<R: Runtime> Manager<R> {
             self.runtime().clone(),
             [node].into(),
             config,
-            self.counters().for_claims(),
+            self.context().counters.for_claims(),
         )?;
         self.add_dependent(&manager);
         Ok(manager)
@@ -496,10 +496,6 @@ impl<R: Runtime> Manager<R> {
 
     pub(crate) fn runtime(&self) -> &R {
         &self.context().runtime
-    }
-
-    pub(crate) fn counters(&self) -> &Counters {
-        &self.context().counters
     }
 
     pub(crate) fn acquirer(&self) -> &Acquirer<R> {

@@ -217,8 +217,9 @@ impl Pool {
         let key = &self.key.resources()[index];
         let nodes = self.lines.nodes();
         let quorum = quorum(nodes.len());
+        let is_free = false;
         let watches = nodes.iter().filter_map(|node| node.watch(key));
-        let mut watches: Vec<_> = watches.map(PoolWatch::new).collect();
+        let mut watches: Vec<_> = watches.map(|watch| PoolWatch { watch, is_free }).collect();
         let mut reporting = None;
 
         poll_fn(|cx| {
@@ -271,13 +272,6 @@ struct PoolWatch {
 }
 
 impl PoolWatch {
-    fn new(watch: Box<dyn KeyWatch>) -> Self {
-        Self {
-            watch,
-            is_free: false,
-        }
-    }
-
     /// Takes the reports of the node. Is ready when there will be no more.
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while let Poll::Ready(state) = self.watch.poll_state(cx) {
