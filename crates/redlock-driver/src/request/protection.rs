@@ -189,10 +189,10 @@ impl fmt::Display for OffReason {
             Self::NoInfo => f.write_str("INFO is refused, or does not show evictions"),
             Self::NoWait => f.write_str("WAIT is refused"),
             Self::NoReplica => f.write_str("the server has had a replica, and none is online"),
-            Self::ReplicasMissing(addresses) => {
-                let addresses = addresses.join(", ");
-                write!(f, "replica {} is not online", printable(&addresses))
-            }
+            Self::ReplicasMissing(addresses) => match addresses.as_slice() {
+                [only] => write!(f, "replica {} is not online", printable(only)),
+                all => write!(f, "replicas {} are not online", printable(&all.join(", "))),
+            },
             Self::ReplicasLeftOut(addresses) => write!(
                 f,
                 "replica {} is silent, far behind or loading its copy, or sentinels leave it out",
