@@ -15,6 +15,7 @@ use self::recorder::Log;
 use self::uses::{DAY, POOL, Use};
 use crate::choices::{Millis, duration};
 use crate::scenario::{NodeFault, Scenario};
+use crate::seeds::size;
 use crate::several::setup::{hold, names, simulate, simulate_with, timed};
 use crate::world::cluster::events::ClusterEvent;
 use crate::world::cluster::{MEMBERS, TAGS};
@@ -31,6 +32,8 @@ const FAULTS: [NodeFault; 3] = [NodeFault::Restart, NodeFault::Freeze, NodeFault
 #[test]
 #[ignore = "slow"]
 fn long_outage_has_as_many_lines_as_a_short_one() {
+    let spans = [SHORT, size(LONG / 6, LONG)];
+
     let mut floods = Vec::new();
     for (nodes, faulty) in [(1, 1), (3, 1), (3, 2)] {
         for used in Use::ALL {
@@ -39,7 +42,7 @@ fn long_outage_has_as_many_lines_as_a_short_one() {
             }
 
             for fault in FAULTS {
-                let [short, long] = [SHORT, LONG].map(|span| {
+                let [short, long] = spans.map(|span| {
                     simulate(nodes, 2, 1, async |world, managers| {
                         used.start(world, managers).await;
                         lines_of_outage(world, fault, faulty, span).await

@@ -46,26 +46,30 @@ fn seeds_pass_all_checks_in_a_mix_of_faults() {
 #[test]
 fn random_run_that_resends_extensions_has_a_lease_that_outlasts_its_key() {
     let fault = AddressFault::CutOffReplicaIsPromoted;
-    require_failure(Cure::NoResentExtension, fault, "outlasts");
+    require_failure(Cure::NoResentExtension, fault, "outlasts", 14);
 }
 
 #[test]
 fn random_run_that_ignores_the_role_has_a_call_that_succeeds_at_a_replica() {
     let fault = AddressFault::ReplicaIsExposed;
-    require_failure(Cure::NoWriteToReplica, fault, "replica");
+    require_failure(Cure::NoWriteToReplica, fault, "replica", 43);
 }
 
 #[test]
 fn random_run_without_the_guard_after_a_promotion_has_two_holders() {
-    require_failure(Cure::GuardAfterPromotion, AddressFault::Crash, "exclusion");
+    let fault = AddressFault::Crash;
+    require_failure(Cure::GuardAfterPromotion, fault, "exclusion", 750);
 }
 
 /// Requires that a seed with this fault fails the check without the cure, and passes with it.
-fn require_failure(cure: Cure, fault: AddressFault, check: &str) {
+///
+/// The search takes minutes, so it begins with the seed that it has `last_found`.
+fn require_failure(cure: Cure, fault: AddressFault, check: &str, last_found: u64) {
     let has_fault = |seed: &u64| choose_run(*seed).1.has(fault);
     let fails = |seed: &u64| run(*seed, Some(cure), false).failed_checks.contains(check);
 
-    let seed = (0..20 * SEEDS).filter(has_fault).find(fails).unwrap();
+    let seeds = std::iter::once(last_found).chain(0..20 * SEEDS);
+    let seed = seeds.filter(has_fault).find(fails).unwrap();
     println!("{cure:?}: seed {seed} fails the check {check}");
     assert_eq!(run(seed, None, false).violation, None);
 }
