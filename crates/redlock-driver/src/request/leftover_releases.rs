@@ -2,12 +2,11 @@
 //! them: that of their lease, or the one on which the manager is closed.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use redlock_core::Token;
 
 use super::{Request, Role};
-use crate::runtime::lock;
 
 /// The releases for one node that no runtime sends or repeats. Each may have been executed.
 #[derive(Default)]
@@ -23,7 +22,7 @@ impl LeftoverReleases {
     /// Adds a release. If there are too many, the key of the oldest is left to expire.
     pub(crate) fn add(&self, release: Request) {
         debug_assert_eq!(release.role, Role::Release);
-        let releases = &mut *lock(&self.0);
+        let releases = &mut *self.lock();
         releases.by_number.insert(releases.next_number, release);
         releases.next_number += 1;
 
@@ -34,22 +33,26 @@ impl LeftoverReleases {
 
     /// Returns all releases, by their numbers.
     pub(crate) fn all(&self) -> BTreeMap<u64, Request> {
-        lock(&self.0).by_number.clone()
+        self.lock().by_number.clone()
     }
 
     /// Returns the last release of a token, with its number.
     pub(crate) fn last_of(&self, token: Token) -> Option<(u64, Request)> {
-        let releases = &lock(&self.0).by_number;
+        let releases = &self.lock().by_number;
         let (number, release) = releases.iter().rfind(|(_, it)| it.token == Some(token))?;
         Some((*number, release.clone()))
     }
 
     pub(crate) fn remove(&self, number: u64) {
-        lock(&self.0).by_number.remove(&number);
+        self.lock().by_number.remove(&number);
     }
 
     pub(crate) fn clear(&self) {
-        lock(&self.0).by_number.clear();
+        self.lock().by_number.clear();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, NumberedReleases> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
