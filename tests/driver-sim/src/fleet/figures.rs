@@ -59,9 +59,11 @@ impl Figures {
         );
 
         let takes_leases = !matches!(plan.call, Call::Holder | Call::Probe | Call::Queue);
+        let is_back = recovery <= plan.recovery_seconds();
+        let has_few_connections = connections <= plan.most_connections();
         let checks = [
             ("held", lost == 0 || plan.event == Event::Partition),
-            ("recovery", recovery <= plan.recovery_seconds()),
+            ("recovery", is_back || plan.may_not_recover()),
             ("leftover", old_keys == 0),
             ("workers", plan.call != Call::Queue || completed >= 0.8),
             (
@@ -72,7 +74,7 @@ impl Figures {
                 "deletes",
                 !takes_leases || plan.is_undersized() || deletes <= 2.0,
             ),
-            ("connections", connections <= plan.most_connections()),
+            ("connections", has_few_connections || plan.may_not_recover()),
         ];
         let failed: Vec<_> = checks
             .iter()

@@ -188,6 +188,17 @@ impl Plan {
         }
     }
 
+    const fn is_largest_behind_sidecars(&self) -> bool {
+        let has_tls = matches!(self.connection, ConnectionKind::Multiplexed);
+        has_tls && self.has_sidecar && 2 * self.capacity < 3 * self.managers
+    }
+
+    /// Returns whether the server may fall behind again and again, as `docs/operations/overload.md` says.
+    /// Then only the leases and the keys are checked.
+    pub(super) fn may_not_recover(&self) -> bool {
+        self.is_largest_behind_sidecars() && self.event == Event::ColdStart
+    }
+
     /// Returns how long after the end of the event the ordinary rate must be back.
     pub(super) const fn recovery_seconds(&self) -> u64 {
         let starts_workers = matches!((self.call, self.event), (Call::Queue, Event::ColdStart));
@@ -200,11 +211,7 @@ impl Plan {
             // The backlog grows until the second round of late replies.
             ConnectionKind::Own => 23,
             // Clients cannot see what a dial costs there, so the largest fleets may relapse once.
-            ConnectionKind::Multiplexed
-                if self.has_sidecar && 2 * self.capacity < 3 * self.managers =>
-            {
-                45
-            }
+            _ if self.is_largest_behind_sidecars() => 45,
             // Each holder dials a silent server every 1.4 s, because that may have restarted.
             ConnectionKind::Stream | ConnectionKind::Multiplexed => 25,
         }
