@@ -4,9 +4,8 @@ use std::thread;
 
 use redlock_tests::harness::{unique, wait_until};
 use rustix::process::Signal;
-use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
 
-use crate::support::{Files, Running, SLACK, is_anywhere, ms, run_script, shared};
+use crate::support::{Files, HAS_LOG_EVENTS, Running, SLACK, is_anywhere, ms, run_script, shared};
 
 #[test]
 fn the_command_of_a_frozen_redlock_is_stopped_before_the_lease_ends() {
@@ -74,11 +73,7 @@ fn a_frozen_command_keeps_its_lease() {
     let pid = files.await_pid("pid");
     crate::support::send(pid, Signal::STOP);
     // The long job `no-logs` waits for three ttls.
-    thread::sleep(ms(if STATIC_MAX_LEVEL == LevelFilter::OFF {
-        6_500
-    } else {
-        2_500
-    }));
+    thread::sleep(ms(if HAS_LOG_EVENTS { 2_500 } else { 6_500 }));
     assert!(is_anywhere(&resource, &nodes));
     crate::support::send(pid, Signal::CONT);
     std::fs::write(files.path("go"), "").unwrap();

@@ -9,9 +9,8 @@ use redlock_tests::harness::{
     unused_address, wait_until,
 };
 use rustix::process::Signal;
-use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
 
-use crate::support::{Files, Running, ms, node_options, redlock};
+use crate::support::{Files, HAS_LOG_EVENTS, Running, ms, node_options, redlock};
 
 /// Returns the program without a `--timeout`. `words` are a subcommand and its options.
 fn program(urls: &[String], words: &str) -> Command {
@@ -280,8 +279,7 @@ fn leader_renews_while_dns_is_away_whatever_the_resolver_calls_it() {
     let finished = leader.finish();
     finished.assert(0, "released r");
 
-    // The warning is a log event, and the build of the long job `no-logs` has none.
-    if STATIC_MAX_LEVEL != LevelFilter::OFF {
+    if HAS_LOG_EVENTS {
         finished.assert(0, "using the last addresses");
     }
 }

@@ -4,16 +4,12 @@ use std::process::Command;
 
 use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers, wait_until};
 use redlock_tests::manual::code_blocks;
-use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
 
 #[cfg(target_os = "linux")]
 use crate::support::Pty;
-use crate::support::{Finished, call, redlock, run};
+use crate::support::{Finished, HAS_LOG_EVENTS, call, redlock, run};
 
 const README: &str = include_str!("../../../../../README.md");
-
-/// Whether the library's warnings exist. They are log events, and the build of the long job `no-logs` has none.
-const HAS_WARNINGS: bool = !matches!(STATIC_MAX_LEVEL, LevelFilter::OFF);
 
 /// A configuration that weakens a protection, or that can make a server refuse leases.
 #[derive(Clone, Copy, Debug)]
@@ -62,7 +58,7 @@ fn verbose_and_check_print_the_configuration() {
         let urls = servers.urls();
 
         let finished = Finished::of(run(&urls, "r", &["--verbose"]).arg("true"));
-        finished.assert(0, if HAS_WARNINGS { words } else { "released r" });
+        finished.assert(0, if HAS_LOG_EVENTS { words } else { "released r" });
 
         let checked = call(&urls, &["check"]);
         assert!(checked.stdout.contains(words_of_check), "{checked:?}");
@@ -78,7 +74,7 @@ fn terminal_shows_the_configuration() {
         };
 
         let mut terminal = Pty::start(run(&servers.urls(), "r", &[]).arg("true"));
-        if HAS_WARNINGS {
+        if HAS_LOG_EVENTS {
             terminal.expect(words);
         }
         assert_eq!(terminal.finish(), 0, "{configuration:?}");
@@ -123,7 +119,7 @@ fn cron_is_told_of_a_replica_that_does_not_reply() {
     });
 
     let finished = Finished::of(&mut cron_line(&servers.primary.url()));
-    if HAS_WARNINGS {
+    if HAS_LOG_EVENTS {
         finished.assert(0, "going on without the confirmation of a replica");
         assert_eq!(finished.stderr.lines().count(), 1, "{finished:?}");
     } else {

@@ -2,7 +2,12 @@
 
 use std::process::{Command, Stdio};
 
+use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
+
 use super::running::Finished;
+
+/// Whether the program has log events, such as the library's warnings. The build of the long job `no-logs` has none.
+pub(crate) const HAS_LOG_EVENTS: bool = !matches!(STATIC_MAX_LEVEL, LevelFilter::OFF);
 
 /// An option for `env` that restores the default action of signals. The tests may be started with signals ignored, such
 /// as in the background of a script, and processes inherit that. Only GNU `env` has it.

@@ -11,7 +11,8 @@ mod running;
 mod servers;
 
 pub(crate) use command::{
-    DEFAULT_SIGNALS, call, node_options, redlock, run, run_script, subcommand, unhurried,
+    DEFAULT_SIGNALS, HAS_LOG_EVENTS, call, node_options, redlock, run, run_script, subcommand,
+    unhurried,
 };
 pub(crate) use files::Files;
 #[cfg(target_os = "linux")]
