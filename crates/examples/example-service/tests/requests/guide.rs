@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::thread;
 
-use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers, own_servers, wait_until};
+use redlock_tests::harness::{HANG_LIMIT, Relay, Server, may_own_servers, own_servers, wait_until};
 use redlock_tests::manual::{assert_output, code_blocks, commands, locker};
 use rustix::process::Signal;
 
@@ -137,17 +137,25 @@ fn slow_statement_keeps_its_order_through_a_hang_up_and_a_stop() {
 fn database_refuses_a_paused_holder() {
     let Some(nodes) = own_servers(1) else { return };
     let log = Log::new();
-    let [paused, other] = [(); 2].map(|()| Service::start(&nodes[0].url(), &log));
+    let relay = Relay::start(nodes[0].address());
+    let paused = Service::start(&relay.url(), &log);
+    let other = Service::start(&nodes[0].url(), &log);
     let overtake = |order| {
         thread::scope(|scope| {
             let late = scope.spawn(|| paused.ship(order));
             wait_until("it has begun", HANG_LIMIT, || column("fence", order) != "0");
             paused.signal(Signal::STOP);
-            // The lease is still valid by the clock of the holder, so only the database can stop it.
+
+            // The lease is still valid by the clock of the holder, and no key check gets its reply.
+            // So only the database can stop it.
+            relay.hold_replies(true);
             nodes[0].del(&key_of(order));
             assert_eq!(other.ship(order).status, 200);
+
             paused.signal(Signal::CONT);
-            late.join().unwrap().status
+            let status = late.join().unwrap().status;
+            relay.hold_replies(false);
+            status
         })
     };
     // On a slow machine, an order may be shipped before the signal is sent.
