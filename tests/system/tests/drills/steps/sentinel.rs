@@ -10,7 +10,7 @@ use redlock_tests::harness::{
 use super::one_redis::{client, restart};
 use crate::access::{Access, reload_certificates, sentinel_rights};
 use crate::form::{self, is_long};
-use crate::load::{Load, PROGRESS_LIMIT, keys_of};
+use crate::load::{LIMIT_AT_NEW_SERVER, Load, PROGRESS_LIMIT, keys_of};
 
 pub(crate) fn replace_a_client() {
     let (deployment, mut load) = start(&Access::plain());
@@ -66,7 +66,8 @@ pub(crate) fn rolling_maintenance() {
     for server in deployment.sentinels().iter().chain(replicas) {
         take_down(&load, &deployment, server);
     }
-    fail_over(&load, &deployment, 2);
+    // Both replicas have just been restarted, so the promoted one has its restart guard.
+    fail_over_within(LIMIT_AT_NEW_SERVER, &load, &deployment, 2);
     take_down(&load, &deployment, primary);
     finish(load, &deployment);
 }
@@ -152,6 +153,16 @@ fn start(access: &Access) -> (SentinelDeployment, Load) {
 
 /// The old primary is demoted in a step of its own, so clients must leave it while it still takes writes.
 fn fail_over(load: &Load, deployment: &SentinelDeployment, sentinel: usize) {
+    fail_over_within(PROGRESS_LIMIT, load, deployment, sentinel);
+}
+
+/// Does the same for a failover after which the clients of the short form have `limit`.
+fn fail_over_within(
+    limit: Duration,
+    load: &Load,
+    deployment: &SentinelDeployment,
+    sentinel: usize,
+) {
     let old = load.with_failover(|| match is_long() {
         true => load.outage("the new primary has a replica", || {
             let old = deployment.begin_failover(sentinel);
@@ -159,7 +170,7 @@ fn fail_over(load: &Load, deployment: &SentinelDeployment, sentinel: usize) {
             wait_until_in_sync(deployment, 1);
             old
         }),
-        false => load.step("the sentinels have switched", || {
+        false => load.step_within(limit, "the sentinels have switched", || {
             deployment.promote_by(sentinel)[0]
         }),
     });
