@@ -7,7 +7,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, select};
+use futures_util::future::{BoxFuture, Either, select};
 use redlock_driver::{Error as LeaseError, Instant, Lock, Reply, Runtime};
 
 use crate::claim::Claim;
@@ -80,7 +80,8 @@ impl<R: Runtime> Claims<R> {
             claimed = self.claim_after_backoff(end, &lock).await;
         }
 
-        let mut waiter = scripts.idle_waiter(&self.queue.keys.added, self.config());
+        let new_waiter = || scripts.idle_waiter(&self.queue.keys.added, self.config());
+        let mut waiter = new_waiter();
         while turn.is_some() && !is_final(&claimed) && runtime.now() < end {
             // Either the queue was empty, or the claim has failed with a transient error.
             let is_empty = claimed.is_ok();
@@ -105,7 +106,17 @@ impl<R: Runtime> Claims<R> {
             };
             waiter = scripts.in_task(wait).await.ok_or(LeaseError::NoRuntime)?;
 
-            claimed = self.claim_after_backoff(end, &lock).await;
+            let claim = pin!(self.claim_after_backoff(end, &lock));
+            let paused = pin!(self.manager.paused_for_replica(&self.name));
+            claimed = match select(claim, paused).await {
+                Either::Left((claimed, _)) => claimed,
+                // Each process has its own pause after a lost replica. The worker leaves the line
+                // for it, because the pauses of all would add up otherwise.
+                Either::Right(((), claim)) => {
+                    waiter = new_waiter();
+                    claim.await
+                }
+            };
         }
 
         // Only the first in line learns of new items. If several have come, it wakes the others.

@@ -38,6 +38,9 @@ pub(super) async fn run<R: Runtime>(
         if let Some(votes) = update.failed_attempt {
             task.on_attempt_failed(votes);
         }
+        if update.has_met_pause {
+            task.on_paused();
+        }
         task.follow_permits();
 
         if let Some(advice) = poll_fn(|cx| task.poll_advice(&update.refused, cx)).await {
@@ -110,6 +113,13 @@ impl<'a, R: Runtime> WaitTask<'a, R> {
         }
 
         self.waiter.on_attempt_failed(votes);
+    }
+
+    /// Tells the waiter of the pause after a lost replica, and leaves the lines of the reserved
+    /// resources, where no waiter would notice a release.
+    fn on_paused(&mut self) {
+        self.reserved.clear();
+        self.waiter.on_paused();
     }
 
     /// Tells the waiter if another caller of the manager has passed the resource on, and leaves the

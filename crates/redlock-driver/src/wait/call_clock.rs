@@ -43,6 +43,12 @@ impl PauseLog {
         now < lock(&self.0).all.until
     }
 
+    /// Returns whether leases wait for the end of the pause after a lost replica.
+    pub(crate) fn is_paused_for_replica(&self, now: Instant) -> bool {
+        let times = lock(&self.0);
+        now < times.all.until && now >= times.outside_limits.until
+    }
+
     fn total(&self, has_limit: bool) -> Duration {
         let times = lock(&self.0);
         if has_limit {

@@ -5,6 +5,7 @@ mod constructors;
 mod for_cli;
 
 use std::fmt;
+use std::future::pending;
 use std::mem::DropGuard;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -20,7 +21,8 @@ use crate::api::lock::acquire::Acquirer;
 use crate::api::locks::AnyLock;
 use crate::lease::{Context, Counters, OldestLease, Stats};
 use crate::node::{IntoNode, Node, store_of};
-use crate::runtime::{Runtime, fork, lock};
+use crate::request::POLL_INTERVAL;
+use crate::runtime::{Runtime, fork, lock, timeout};
 
 /// The connections to Redis, and the settings with which locks start.
 ///
@@ -451,6 +453,25 @@ impl<R: Runtime> Manager<R> {
 
         let end = self.context().end_of_backoff(queue);
         (self.runtime().now() < end).then_some(end)
+    }
+
+    /// Resolves when claims from this queue wait for the end of the pause after a lost replica.
+    #[doc(hidden)]
+    pub async fn paused_for_replica(&self, queue: &str) {
+        let runtime = self.runtime();
+
+        loop {
+            let next_check = runtime.now().saturating_add(POLL_INTERVAL);
+            if timeout::sleep_in_task(runtime, next_check).await.is_err() {
+                // Without a runtime, the claim fails by itself.
+                return pending().await;
+            }
+
+            let pauses = self.context().pauses(Some(queue));
+            if pauses.is_paused_for_replica(runtime.now()) {
+                return;
+            }
+        }
     }
 
     /// Makes a manager for a queue, on the same runtime. It is closed together with this one.

@@ -14,6 +14,8 @@ pub(crate) struct WaitInbox {
     /// How the lease lets others go first.
     start: Option<Start>,
     failed_attempt: Option<Votes>,
+    /// The pause after a lost replica has refused an attempt, later than `failed_attempt`.
+    has_met_pause: bool,
     /// The permit of the awaited resource has come.
     has_turn: bool,
     /// How many nodes the task watches.
@@ -35,6 +37,7 @@ impl WaitInbox {
             task: WaitTaskState::Stopped,
             start,
             failed_attempt: None,
+            has_met_pause: false,
             has_turn: false,
             watched: 0,
         }
@@ -51,6 +54,15 @@ impl WaitInbox {
 
     pub(crate) const fn on_attempt_failed(&mut self, votes: Votes) {
         self.failed_attempt = Some(votes);
+        self.has_met_pause = false;
+    }
+
+    pub(crate) const fn on_paused(&mut self) {
+        self.has_met_pause = true;
+    }
+
+    pub(crate) fn take_pause(&mut self) -> bool {
+        std::mem::take(&mut self.has_met_pause)
     }
 
     pub(crate) const fn take_failed_attempt(&mut self) -> Option<Votes> {
@@ -92,8 +104,9 @@ impl WaitInbox {
         self.task = WaitTaskState::Stopped;
     }
 
-    /// Returns whether there is something new for a running task: a pause, the end of the lease, or
-    /// a node whose refusal came during the pause. `to_watch` counts the nodes that have refused.
+    /// Returns whether there is something new for a running task: a failed or paused attempt, the
+    /// end of the lease, or a refusal that came after the end of its attempt. `to_watch` counts the
+    /// nodes that have refused.
     ///
     /// When the lease is acquired, its caller wakes the task, so that leaving the line does not
     /// delay the caller.
@@ -108,7 +121,8 @@ impl WaitInbox {
         }
 
         let has_ended = !matches!(state, LeaseState::Acquiring | LeaseState::Held);
-        self.failed_attempt.is_some() || has_ended || to_watch() > self.watched
+        let has_new_attempt = self.failed_attempt.is_some() || self.has_met_pause;
+        has_new_attempt || has_ended || to_watch() > self.watched
     }
 }
 

@@ -47,6 +47,8 @@ pub(super) struct WaitMachine {
     lost_races: u32,
     /// Failed attempts in a row that no other client has caused.
     faults_in_a_row: u32,
+    /// The caller's attempt waits for the end of the pause after a lost replica.
+    is_paused: bool,
     /// A node has refused the caller, or it was behind others in a line.
     has_met_others: bool,
     retry_delay: Duration,
@@ -63,7 +65,8 @@ pub(super) enum WaitStage {
     Joining,
     /// Another manager is before this one in the line at this node.
     Behind(NodeId),
-    /// The manager before this one has left the line at this node, as a rule with the lease.
+    /// The caller is the first in the line at this node, and no attempt has shown it who has the
+    /// key. As a rule, the manager before it has just left the line with the lease.
     Next(NodeId),
     /// The caller is the first in line.
     First,
@@ -116,6 +119,10 @@ impl WaitMachine {
 
     pub(super) const fn has_met_others(&self) -> bool {
         self.has_met_others
+    }
+
+    pub(super) const fn is_paused(&self) -> bool {
+        self.is_paused
     }
 
     /// Returns the instant before which the attempts after each `retry_delay` are left out.
@@ -184,7 +191,28 @@ impl WaitMachine {
         self.paced_until = None;
 
         if let WaitStage::Next(_) = self.stage {
-            self.stage = WaitStage::First;
+            // A caller that pauses would keep the others from a free key.
+            self.stage = if self.is_paused {
+                WaitStage::Outside
+            } else {
+                WaitStage::First
+            };
+        }
+    }
+
+    /// Notes that the caller's attempt waits for the end of the pause after a lost replica.
+    /// `line_node` keeps its place, if it has one.
+    ///
+    /// Each process learns of that loss at its own attempt, and has its own pause from then on. If
+    /// the first stayed in line meanwhile, the pauses of all would add up. So it leaves the line as
+    /// soon as the key is free, and the next one asks. While the key is taken, it keeps its place.
+    pub(super) fn on_paused(&mut self, line_node: Option<NodeId>) {
+        self.is_paused = true;
+
+        if self.stage == WaitStage::First
+            && let Some(node) = line_node
+        {
+            self.stage = WaitStage::Next(node);
         }
     }
 
@@ -223,7 +251,7 @@ impl WaitMachine {
         if !position.is_first {
             self.has_met_others = true;
             self.stage = WaitStage::Behind(position.node);
-        } else if let WaitStage::Behind(_) = self.stage {
+        } else if self.is_paused || matches!(self.stage, WaitStage::Behind(_)) {
             self.stage = WaitStage::Next(position.node);
         } else {
             self.stage = WaitStage::First;
@@ -281,6 +309,7 @@ impl WaitMachine {
         // These described the pause before the attempt.
         self.owes_attempt = false;
         self.was_woken = false;
+        self.is_paused = false;
         self.watches = Watches::Open;
     }
 

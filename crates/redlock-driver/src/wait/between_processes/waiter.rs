@@ -130,6 +130,17 @@ impl<R: Runtime> Waiter<R> {
         self.skip_until = None;
     }
 
+    /// Notes that the caller's attempt waits for the end of the pause after a lost replica.
+    pub(crate) fn on_paused(&mut self) {
+        if self.machine.is_paused() {
+            return;
+        }
+        self.machine.on_paused(self.line_node);
+
+        // The open watches may have reported a release already. New ones read the key again.
+        self.watch.pause();
+    }
+
     /// Returns what is known of other clients.
     pub(crate) fn contention(&self) -> Option<Contention> {
         if !self.machine.has_met_others() {

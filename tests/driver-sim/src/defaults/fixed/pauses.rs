@@ -1,5 +1,7 @@
 //! Calls keep their limits and their order through each kind of pause.
 
+mod line;
+
 use std::sync::Mutex;
 
 use futures_util::future::{join, join_all};
@@ -11,6 +13,7 @@ use crate::choices::{Choices, Millis, duration};
 use crate::defaults::Deployment;
 use crate::defaults::faults::GUARD;
 use crate::scenario::Scenario;
+use crate::world::address::PAUSE;
 use crate::world::cache::Policy;
 use crate::world::handle::{World, pause};
 use crate::world::replica::ReplicaState;
@@ -154,6 +157,25 @@ impl Pause {
     /// Returns a manager whose next call meets this pause.
     async fn begin(self, world: &World) -> Manager<Simulated> {
         let manager = manager(world, 0);
+        if self == Self::LostReplica {
+            let lease = manager.lock("{a}first").acquire().await.unwrap();
+            lease.release().await.unwrap();
+        }
+
+        self.cause(world).await;
+        manager
+    }
+
+    /// Returns for how long the server grants nothing.
+    const fn length(self) -> Millis {
+        match self {
+            Self::Restart | Self::Promotion | Self::Eviction => GUARD,
+            Self::LostReplica => PAUSE,
+        }
+    }
+
+    /// Plays the fault that causes this pause.
+    async fn cause(self, world: &World) {
         match self {
             Self::Restart => {
                 world.state().restart_empty(0, 10);
@@ -170,14 +192,11 @@ impl Pause {
                 evict_for_a_second(world, 0).await;
             }
             Self::LostReplica => {
-                let lease = manager.lock("{a}first").acquire().await.unwrap();
-                lease.release().await.unwrap();
                 world
                     .state()
                     .disturb_replica(0, ReplicaState::Gone, 3_600_000);
             }
         }
-        manager
     }
 }
 
