@@ -40,7 +40,7 @@ pub(super) struct Address {
 }
 
 /// For how long new grants wait after a primary has lost its last replica.
-pub(crate) const PAUSE: Millis = 2_000;
+pub(crate) const PAUSE: Millis = 7_000;
 
 /// Questions.
 impl State {

@@ -37,9 +37,13 @@ fn client_that_is_idle_in_a_planned_failover_leaves_the_old_primary() {
 
         let calls = async {
             pause(4_000).await;
-            join(traffic.run(&idle), traffic.run_new_processes()).await;
+            traffic.run(&idle).await;
         };
-        join(case.play(&world), calls).await;
+        let new_processes = async {
+            pause(4_000.max(case.delay + 1)).await;
+            traffic.run_new_processes().await;
+        };
+        join3(case.play(&world), calls, new_processes).await;
     });
 }
 
@@ -128,7 +132,7 @@ fn calls_work_within_3_s_after_the_roles_swap() {
         let has_key = world.state().lock_at(0, "{a}own").is_some();
         let has_item = world.state().has_item(0, "second");
         require(&world, "loss", has_key && has_item);
-        require(&world, "deadline", world.now() <= begun + LONGEST_CALL);
+        require(&world, "deadline", world.now() <= begun + 3_000);
         require_ok(&world, lease);
     });
 }
@@ -156,7 +160,10 @@ fn lease_is_kept_through_a_planned_failover() {
 
 #[test]
 fn extension_in_a_planned_failover_gives_no_second_holder() {
-    play_cases(Planned::all(), scenario, async |world, case| {
+    // The lease must outlast the time until the address follows.
+    let cases = Planned::all().filter(|it| it.delay < SLOWEST_ADDRESS);
+
+    play_cases(cases, scenario, async |world, case| {
         let short = lock(&world, 0)
             .ttl(duration(5_000))
             .auto_renew(Renewal::Off);
@@ -190,7 +197,7 @@ fn release_that_only_the_old_primary_gets_is_repeated_at_the_new_one() {
 
         // The key would stay for 20 s more.
         let rival = super::lock(&world, 1);
-        require_ok(&world, rival.acquire_within(duration(PAUSE)).await);
+        require_ok(&world, rival.acquire_within(duration(GUARD)).await);
     });
 }
 
@@ -216,6 +223,80 @@ fn death_of_the_only_replica_pauses_calls_once() {
             is_one_pause,
             format_args!("calls have taken {waits:?} ms"),
         );
+    });
+}
+
+#[test]
+fn restart_of_the_only_replica_pauses_calls_until_it_is_back() {
+    play_cases([500, 3_000], scenario, async |world, outage| {
+        let running = Process::running(&world).await;
+        world.state().disturb_replica(0, ReplicaState::Gone, outage);
+        let begun = world.now();
+
+        let add = running.queue.add("item", "");
+        let (_, added) = join(cycle(&world, &running.manager), add).await;
+        require_ok(&world, added);
+
+        // The next redial finds the replica.
+        let back_at = begun + outage;
+        let in_time = back_at..=back_at + 1_000 + PROMPT;
+        require(&world, "deadline", in_time.contains(&world.now()));
+    });
+}
+
+#[test]
+fn death_of_the_only_replica_costs_no_lease_claim_or_ticket() {
+    // A renewal is due at the start of the pause, within it, or after it.
+    play_cases([9_900, 6_000, 100], scenario, async |world, age| {
+        let running = Process::running(&world).await;
+        let lock = |name| running.manager.lock(name);
+        let kept = lock("{a}kept").acquire().await.unwrap();
+        let extended = lock("{a}extended").acquire().await.unwrap();
+        let handed_over = lock("{a}late").acquire().await.unwrap();
+        let early = lock("{a}early").acquire().await.unwrap();
+        let early_ticket = early.hand_over(duration(30_000)).await.unwrap();
+        let claim = running.queue.try_claim().await.unwrap().unwrap();
+
+        pause(age).await;
+        world
+            .state()
+            .disturb_replica(0, ReplicaState::Gone, 3_600_000);
+
+        let (taken_over, extension, late_ticket) = join3(
+            lock("{a}early").take_over(&early_ticket),
+            extended.extend(duration(60_000)),
+            handed_over.hand_over(duration(30_000)),
+        )
+        .await;
+        require_ok(&world, extension);
+
+        // The ticket that has waited for the pause has its whole ttl.
+        pause(28_000).await;
+        if let Some(ticket) = require_ok(&world, late_ticket) {
+            require_ok(&world, lock("{a}late").take_over(&ticket).await);
+        }
+
+        let leases = [Some(kept), Some(extended), require_ok(&world, taken_over)];
+        for lease in leases.into_iter().flatten() {
+            require_ok(&world, lease.release().await);
+        }
+        require_ok(&world, claim.complete().await);
+    });
+}
+
+#[test]
+fn death_of_the_only_replica_fails_none_of_500_adds_a_second() {
+    play_cases([()], scenario, async |world, ()| {
+        let running = Process::running(&world).await;
+        world
+            .state()
+            .disturb_replica(0, ReplicaState::Gone, 3_600_000);
+
+        let add = async |number: Millis| {
+            pause(number * 2).await;
+            require_ok(&world, running.queue.add(&number.to_string(), "").await);
+        };
+        join_all((0..LONGEST_CALL / 2).map(add)).await;
     });
 }
 
@@ -345,11 +426,15 @@ const TRAFFIC: Millis = 5_000;
 /// A call that does not wait ends within this time, also with a dial.
 const PROMPT: Millis = 100;
 
-const LONGEST_CALL: Millis = 3_000;
+const LONGEST_CALL: Millis = PAUSE + 1_000;
+
+/// The longest time that HAProxy needs with its default checks to accept a promoted replica.
+const SLOWEST_ADDRESS: Millis = 6_000;
 
 impl Planned {
     fn all() -> impl Iterator<Item = Self> {
-        let with_delays = |routing| [0, PAUSE * 3 / 4].map(|delay| Self { routing, delay });
+        let with_delays =
+            |routing| [0, 1_500, SLOWEST_ADDRESS].map(|delay| Self { routing, delay });
         [Routing::Current, Routing::Both]
             .into_iter()
             .flat_map(with_delays)

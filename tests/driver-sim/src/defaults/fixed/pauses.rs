@@ -21,7 +21,7 @@ use crate::world::runtime::{Simulated, manager};
 
 #[test]
 fn callers_of_one_lock_keep_their_order() {
-    let limits = [None, Some(duration(2 * GUARD))];
+    let limits = [None, Some(duration(PAUSE + GUARD))];
     let cases = Pause::ALL.map(|kind| limits.map(|limit| (kind, limit)));
 
     let cases = cases.into_iter().flatten();
@@ -95,7 +95,7 @@ fn calls_of_a_whole_pause_succeed_at_a_slow_server() {
             let lease = manager.lock(format!("{{a}}{number}")).try_acquire().await;
             require_ok(world, lease);
         };
-        join_all((0..1_000).map(call)).await;
+        join_all((0..kind.length() / 2).map(call)).await;
     });
 }
 

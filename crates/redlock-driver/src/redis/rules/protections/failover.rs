@@ -13,7 +13,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant, Problem};
 use super::identity::{Found, ServerIdentity};
 use crate::redis::codec::{Greeting, Replication, ReplicationIds};
 use crate::redis::rules::pipeline::{EndedTry, Hold, is_executed_write};
-use crate::request::Role;
+use crate::request::{REPLICA_PAUSE, Role};
 
 /// What a node knows of the replicas of its primary, and whether one may have been promoted.
 #[derive(Default)]
@@ -32,7 +32,7 @@ pub(crate) struct FailoverDetection {
 /// The dials after one loss of the last replica.
 struct Redials {
     lost_at: Instant,
-    /// The replica is still online, and writes have waited for it for longer than a pause.
+    /// The replica is still online, and writes have waited for it for a whole pause.
     is_silent: bool,
     next_at: Instant,
     /// Set during the pause, which ends with the first redial that begins at this time or later.
@@ -298,8 +298,13 @@ impl FailoverDetection {
         } else if self.is_followed {
             self.is_followed = false;
 
+            // Writes have waited for a silent replica already, and that was their pause.
             let is_silent = list.has_online_replica();
-            let pause = if is_silent { Duration::ZERO } else { PAUSE };
+            let pause = if is_silent {
+                Duration::ZERO
+            } else {
+                REPLICA_PAUSE
+            };
             self.redials = Some(Redials {
                 lost_at: now,
                 is_silent,
@@ -309,9 +314,6 @@ impl FailoverDetection {
         }
     }
 }
-
-/// The health check of a load balancer needs about this long to accept a promoted replica.
-const PAUSE: Duration = Duration::from_secs(2);
 
 /// The time between two redials of a pause. After the pause it doubles with each one.
 const REDIAL_INTERVAL: Duration = Duration::from_secs(1);

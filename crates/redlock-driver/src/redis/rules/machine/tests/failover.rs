@@ -43,12 +43,12 @@ fn assert_is_paused(result: Result<Reply, Fault>) {
 }
 
 #[test]
-fn acquires_wait_for_two_seconds_while_renewals_and_releases_go_on() {
+fn acquires_wait_for_seven_seconds_while_renewals_and_releases_go_on() {
     let mut node = without_replica();
     assert_is_paused(node.call(set(2, 0)));
     let extension = node.send(requested_extension());
 
-    node.pass(1_990);
+    node.pass(6_990);
     assert_is_paused(node.call(set(3, 0)));
     assert_eq!(node.call(extend(4, 0)), Ok(Reply::Int(1)));
     assert_eq!(node.call(delete(2, 0)), Ok(Reply::Int(1)));
@@ -66,7 +66,7 @@ fn pause_ends_although_no_dial_succeeds() {
     node.server.refuses_dials = true;
     assert_is_paused(node.call(set(2, 0)));
 
-    node.pass(2_000);
+    node.pass(7_000);
     assert_eq!(node.call(set(3, 0)), Ok(Reply::Ok));
 }
 
@@ -135,7 +135,7 @@ fn idle_node_looks_only_during_the_pause() {
     node.dials = 0;
 
     node.pass(60_000);
-    assert_eq!(node.dials, 3);
+    assert_eq!(node.dials, 8);
 }
 
 #[test]

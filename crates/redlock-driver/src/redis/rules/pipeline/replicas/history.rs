@@ -6,7 +6,7 @@
 //! | a late candidate that | is ruled out |
 //! | --- | --- |
 //! | loads its copy | after [`LOADING_PATIENCE`] |
-//! | answers the primary | after [`PATIENCE`] |
+//! | answers the primary | after [`REPLICA_PAUSE`] |
 //! | is silent | by its [`Supervisor`], because it may be promoted behind a partition |
 
 use std::cmp::Reverse;
@@ -17,6 +17,7 @@ use std::time::Duration;
 use redlock_core::{Instant, Ttl};
 
 use crate::redis::codec::{ListSource, MISSED_ACK, OnlineReplica, Replication};
+use crate::request::REPLICA_PAUSE;
 
 /// What a connection knows of the replicas of its server, and passes on to the next connection. It
 /// counts only if that has the same server.
@@ -80,7 +81,7 @@ enum Link {
 /// Who decides which replica is promoted, and therefore when a silent one is ruled out.
 #[derive(Clone, Copy)]
 pub(crate) enum Supervisor<'a> {
-    /// The client cannot ask, so it waits for [`PATIENCE`].
+    /// The client cannot ask, so it waits for [`REPLICA_PAUSE`].
     Unknown,
     /// Any replica may be promoted, so all must confirm. It has the last result of a [`ContactQuery`].
     Cluster(Option<ClusterContact>),
@@ -325,11 +326,11 @@ impl ReplicaHistory {
             _ if has_prompt_replica => PATIENCE_BESIDE_PROMPT,
             // A replica that loads answers too, which tells it from one that is cut off.
             Progress::BeganEmpty if answers => LOADING_PATIENCE,
-            Progress::BeganEmpty | Progress::At(_) | Progress::Unknown => PATIENCE,
+            Progress::BeganEmpty | Progress::At(_) | Progress::Unknown => REPLICA_PAUSE,
         };
         let has_waited = !replica.has_caught_up && now.saturating_since(since) >= patience;
         // The server's number may be almost one second too high.
-        let is_overdue = has_waited || replica.silence > PATIENCE;
+        let is_overdue = has_waited || replica.silence > REPLICA_PAUSE;
 
         // Its last acknowledgements before a partition may arrive after the write.
         let is_heard_late = replica.heard_at >= since.saturating_add(PATIENCE_BESIDE_PROMPT);
@@ -565,11 +566,8 @@ pub(super) fn useless_at(written_at: Instant, ttl: Option<Ttl>) -> Option<Instan
     ttl.map(|ttl| written_at.saturating_add(ttl.as_duration() / 8 * 7))
 }
 
-/// For how long writes wait for a late replica. Sentinels take about as long to rule out a silent
-/// one. A lease with the default ttl outlasts it.
-const PATIENCE: Duration = Duration::from_secs(7);
-
-/// The same while another replica confirms, so that a crash of the primary loses nothing.
+/// For how long writes wait for a late replica while another confirms, so that a crash of the
+/// primary loses nothing.
 const PATIENCE_BESIDE_PROMPT: Duration = Duration::from_secs(1);
 
 /// A replica that has just joined is at the offset 0 too. Its primary sends it no write before its
