@@ -1,20 +1,31 @@
-//! Stops the time of a call while its nodes pause.
+//! Stops the time of a call while a server pauses that the call needs.
 //!
 //! A lease that a pause refuses keeps its own time. These clocks are for the calls that wait behind
 //! it, or for several leases.
 
+use std::collections::BTreeMap;
+use std::ptr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use redlock_core::{Instant, NodePause};
 
+use crate::node::Node;
 use crate::runtime::{NotRunning, Runtime, lock, timeout};
 
-/// For how long the leases of a manager have waited for the pauses of a server.
-#[derive(Default)]
-pub(crate) struct PauseLog(Mutex<PausedTimes>);
+/// For how long the leases of a manager have waited for the pauses of each server.
+pub(crate) struct PauseLog {
+    nodes: Arc<[Node]>,
+    /// Shared with the clocks that have started since the last pause.
+    times: Mutex<Arc<TimesByServer>>,
+}
 
-#[derive(Default)]
+/// A primary of a cluster. `None` stands for all nodes of any other manager.
+type Server = Option<Arc<str>>;
+
+type TimesByServer = BTreeMap<Server, PausedTimes>;
+
+#[derive(Clone, Copy, Default)]
 struct PausedTimes {
     all: PausedTime,
     /// Without the pauses that count towards the limit of a caller.
@@ -29,32 +40,64 @@ struct PausedTime {
 }
 
 impl PauseLog {
-    /// Notes that a pause lasts at least until then.
-    pub(crate) fn add(&self, pause: NodePause, until: Instant) {
-        let mut times = lock(&self.0);
+    pub(crate) fn new(nodes: Arc<[Node]>) -> Self {
+        Self {
+            nodes,
+            times: Mutex::default(),
+        }
+    }
 
+    /// Notes that a pause at the server of this resource lasts at least until then.
+    pub(crate) fn add(&self, resource: &str, pause: NodePause, until: Instant) {
+        let server = self.server_of(resource);
+        let mut shared = lock(&self.times);
+        let servers = Arc::make_mut(&mut shared);
+
+        if servers.len() > MAX_SERVERS {
+            servers.retain(|_, times| pause.since < times.all.until);
+        }
+
+        let times = servers.entry(server).or_default();
         times.all.add(pause.since, until);
         if !pause.is_for_replica {
             times.outside_limits.add(pause.since, until);
         }
     }
 
-    pub(crate) fn is_paused(&self, now: Instant) -> bool {
-        now < lock(&self.0).all.until
+    /// Returns whether leases wait for the end of a pause at the server of this resource.
+    pub(crate) fn is_paused(&self, resource: &str, now: Instant) -> bool {
+        now < self.times_of(resource).all.until
     }
 
-    /// Returns whether leases wait for the end of the pause after a lost replica.
-    pub(crate) fn is_paused_for_replica(&self, now: Instant) -> bool {
-        let times = lock(&self.0);
+    /// Does the same, but only for the pause after a lost replica.
+    pub(crate) fn is_paused_for_replica(&self, resource: &str, now: Instant) -> bool {
+        let times = self.times_of(resource);
         now < times.all.until && now >= times.outside_limits.until
     }
 
-    fn total(&self, has_limit: bool) -> Duration {
-        let times = lock(&self.0);
+    fn times_of(&self, resource: &str) -> PausedTimes {
+        let server = self.server_of(resource);
+        lock(&self.times).get(&server).copied().unwrap_or_default()
+    }
+
+    fn all_times(&self) -> Arc<TimesByServer> {
+        Arc::clone(&lock(&self.times))
+    }
+
+    fn server_of(&self, resource: &str) -> Server {
+        match &*self.nodes {
+            [node] if node.is_cluster() => node.shard_of(resource),
+            _ => None,
+        }
+    }
+}
+
+impl PausedTimes {
+    const fn total(&self, has_limit: bool) -> Duration {
         if has_limit {
-            times.outside_limits.total
+            self.outside_limits.total
         } else {
-            times.all.total
+            self.all.total
         }
     }
 }
@@ -72,30 +115,40 @@ pub(crate) struct CallClock<'a, R> {
     runtime: &'a R,
     begun: Instant,
     has_limit: bool,
-    /// Each with its total at the start.
-    logs: Vec<(Arc<PauseLog>, Duration)>,
+    managers: Vec<CallPauses<'a>>,
+}
+
+/// The pauses that one call meets at one manager.
+struct CallPauses<'a> {
+    log: &'a PauseLog,
+    at_start: Arc<TimesByServer>,
+    resources: Vec<&'a [Arc<str>]>,
+    /// Whether a server that has paused has one of the resources. At the start of the call that may
+    /// be unknown, and a failover changes it.
+    is_needed: Mutex<BTreeMap<Server, bool>>,
 }
 
 impl<'a, R: Runtime> CallClock<'a, R> {
-    /// Starts a clock. If the caller `has_limit`, it runs on after the loss of a replica.
+    /// Starts a clock for a call that wants these resources, each list with the log of its manager.
+    /// If the caller `has_limit`, the clock runs on after the loss of a replica.
     pub(crate) fn start(
         runtime: &'a R,
-        logs: impl IntoIterator<Item = Arc<PauseLog>>,
+        wanted: impl IntoIterator<Item = (&'a PauseLog, &'a [Arc<str>])>,
         has_limit: bool,
     ) -> Self {
-        let with_total = |log: Arc<PauseLog>| {
-            let total = log.total(has_limit);
-            (log, total)
-        };
-        let mut logs: Vec<_> = logs.into_iter().map(with_total).collect();
-        logs.sort_by_key(|(log, _)| Arc::as_ptr(log));
-        logs.dedup_by_key(|(log, _)| Arc::as_ptr(log));
+        let mut managers: Vec<CallPauses<'a>> = Vec::new();
+        for (log, resources) in wanted {
+            match managers.iter_mut().find(|it| ptr::eq(it.log, log)) {
+                Some(known) => known.resources.push(resources),
+                None => managers.push(CallPauses::new(log, resources)),
+            }
+        }
 
         Self {
             runtime,
             begun: runtime.now(),
             has_limit,
-            logs,
+            managers,
         }
     }
 
@@ -125,10 +178,48 @@ impl<'a, R: Runtime> CallClock<'a, R> {
     }
 
     fn paused(&self) -> Duration {
-        let since_start = |(log, at_start): &(Arc<PauseLog>, Duration)| {
-            log.total(self.has_limit).saturating_sub(*at_start)
-        };
-        let longest = self.logs.iter().map(since_start).max();
-        longest.unwrap_or_default().min(NodePause::MAX_WAIT)
+        let of_managers = self.managers.iter().map(|it| it.longest(self.has_limit));
+        let longest = of_managers.max().unwrap_or_default();
+        longest.min(NodePause::MAX_WAIT)
     }
 }
+
+impl<'a> CallPauses<'a> {
+    fn new(log: &'a PauseLog, resources: &'a [Arc<str>]) -> Self {
+        Self {
+            log,
+            at_start: log.all_times(),
+            resources: vec![resources],
+            is_needed: Mutex::default(),
+        }
+    }
+
+    /// Returns the longest time for which a server of the resources has paused during the call.
+    fn longest(&self, has_limit: bool) -> Duration {
+        let mut longest = Duration::ZERO;
+
+        for (server, times) in &*self.log.all_times() {
+            let at_start = self.at_start.get(server).copied().unwrap_or_default();
+            let before = at_start.total(has_limit);
+            let since_start = times.total(has_limit).saturating_sub(before);
+
+            if since_start > longest && self.needs(server) {
+                longest = since_start;
+            }
+        }
+        longest
+    }
+
+    fn needs(&self, server: &Server) -> bool {
+        let has_resource = || {
+            let mut resources = self.resources.iter().copied().flatten();
+            resources.any(|it| self.log.server_of(it) == *server)
+        };
+
+        let mut known = lock(&self.is_needed);
+        *known.entry(server.clone()).or_insert_with(has_resource)
+    }
+}
+
+/// With more servers than this, those that do not pause are forgotten, because primaries come and go.
+const MAX_SERVERS: usize = 1_024;

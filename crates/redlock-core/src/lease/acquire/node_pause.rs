@@ -23,12 +23,20 @@ pub struct NodePause {
     /// Whether it counts towards the limit of a caller, as the wait for a late replica does.
     pub is_for_replica: bool,
     gives_up_at: Instant,
+    /// When the acquire has last met it, or waited for its end.
+    last_met_at: Instant,
+    /// The attempts that the acquire does not get back, because they came before this pause and
+    /// after another. Otherwise pauses that recur would let it go on for ever.
+    used_attempts: u32,
 }
 
 impl NodePause {
     /// Ends a call at a server that restarts again and again, unless the caller has asked for more
-    /// time.
+    /// time. Each pause has this limit anew.
     pub const MAX_WAIT: Duration = Duration::from_secs(30);
+
+    /// Pauses with less time between them count as one, as those of a crash loop do.
+    const MIN_GAP: Duration = Duration::from_secs(2);
 }
 
 impl LeaseMachine {
@@ -102,13 +110,18 @@ impl LeaseMachine {
 }
 
 impl Acquiring {
-    /// Gives the acquire back what a pause has taken that has lasted for this time.
-    pub(super) fn resume(&mut self, paused_for: Duration, operation_timeout: Duration) {
+    /// Gives the acquire back what a pause has taken for which it has waited `since` then.
+    pub(super) fn resume(&mut self, now: Instant, since: Instant, operation_timeout: Duration) {
+        if let Some(pause) = &mut self.node_pause {
+            pause.last_met_at = now;
+        }
+
         self.reset_attempts(operation_timeout);
         if self.limit_in_pause().is_some() {
             return;
         }
 
+        let paused_for = now.saturating_since(since);
         if let Patience::Until(end) = &mut self.patience {
             *end = end.saturating_add(paused_for);
         }
@@ -129,14 +142,23 @@ impl Acquiring {
                 since: sent_at,
                 is_for_replica,
                 gives_up_at,
+                last_met_at: now,
+                used_attempts: 0,
             })
         });
+
+        let is_another_pause = sent_at.saturating_since(pause.last_met_at) >= NodePause::MIN_GAP;
+        if is_another_pause {
+            pause.gives_up_at = gives_up_at;
+            pause.used_attempts = self.scheduled_attempts.saturating_sub(1);
+        }
 
         // The count begins again after each refusal, so other attempts lie in between.
         if self.attempts > 1 {
             pause.since = sent_at;
         }
         pause.is_for_replica = is_for_replica;
+        pause.last_met_at = now;
         **pause
     }
 
@@ -147,7 +169,10 @@ impl Acquiring {
     }
 
     fn reset_attempts(&mut self, operation_timeout: Duration) {
+        let scheduled_attempts = self.node_pause.as_ref().map_or(0, |it| it.used_attempts);
+
         *self = Self {
+            scheduled_attempts,
             skip_until: self.skip_until,
             confirm_by: self.confirm_by,
             node_pause: self.node_pause.take(),

@@ -32,9 +32,9 @@ impl<R: Runtime> Lock<R> {
         self.acquire_in(mode, call).await
     }
 
-    /// Returns the log of the pauses at the server of this lock.
-    pub(crate) fn pauses(&self) -> Arc<PauseLog> {
-        self.acquirer.context().pauses(Some(&self.resource))
+    /// Returns the log of the pauses at the servers of this lock's manager.
+    pub(crate) fn pauses(&self) -> &PauseLog {
+        &self.acquirer.context().pauses
     }
 
     /// Awaits a call that tries these locks as parts, and counts its time and its error at the manager

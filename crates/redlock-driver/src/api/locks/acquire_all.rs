@@ -41,7 +41,8 @@ pub(super) async fn acquire_all<R: Runtime>(
 ) -> Result<Leases<R>, PartError> {
     debug_assert!(!locks.is_empty(), "`Locks::check` refuses an empty list");
     let is_limit = time_limit(mode).is_some();
-    let clock = CallClock::start(locks[0].runtime(), locks.iter().map(Lock::pauses), is_limit);
+    let wanted = locks.iter().map(|lock| (lock.pauses(), lock.resources()));
+    let clock = CallClock::start(locks[0].runtime(), wanted, is_limit);
     let mut call = AcquireAll::new(locks, &clock, mode, logged)?;
     let mut acquires = FuturesUnordered::new();
     let mut limit = pin!(clock.sleep_until(call.limit()));
@@ -220,7 +221,8 @@ impl<'a, R: Runtime> AcquireAll<'a, R> {
         let runtime = self.locks[0].runtime();
         let is_paused = |rank: &usize| {
             let lock = &self.locks[self.order[*rank]];
-            lock.pauses().is_paused(lock.runtime().now())
+            let now = lock.runtime().now();
+            lock.pauses().is_paused(lock.resource(), now)
         };
 
         while self.leases.iter().any(Option::is_some) {

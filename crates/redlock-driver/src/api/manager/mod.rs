@@ -467,8 +467,8 @@ impl<R: Runtime> Manager<R> {
                 return pending().await;
             }
 
-            let pauses = self.context().pauses(Some(queue));
-            if pauses.is_paused_for_replica(runtime.now()) {
+            let pauses = &self.context().pauses;
+            if pauses.is_paused_for_replica(queue, runtime.now()) {
                 return;
             }
         }

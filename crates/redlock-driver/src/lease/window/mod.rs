@@ -19,7 +19,6 @@ pub(super) use self::rules::{SlotEnd, WaitKey, WindowSlot};
 pub(super) use self::size_rules::LateAttempt;
 use crate::node::Node;
 use crate::runtime::lock;
-use crate::wait::PauseLog;
 
 /// A lease or a read, as the window sees it.
 pub(crate) trait WindowWaiter: Send + Sync {
@@ -31,19 +30,12 @@ pub(crate) trait WindowWaiter: Send + Sync {
 pub(super) type SharedWindow = Arc<Window>;
 
 #[derive(Default)]
-pub(crate) struct Window {
-    rules: Mutex<AcquireWindow<Arc<dyn WindowWaiter>>>,
-    pauses: Arc<PauseLog>,
-}
+pub(crate) struct Window(Mutex<AcquireWindow<Arc<dyn WindowWaiter>>>);
 
 impl Window {
     #[inline]
     pub(super) fn lock(&self) -> MutexGuard<'_, AcquireWindow<Arc<dyn WindowWaiter>>> {
-        lock(&self.rules)
-    }
-
-    pub(super) const fn pauses(&self) -> &Arc<PauseLog> {
-        &self.pauses
+        lock(&self.0)
     }
 }
 
@@ -67,11 +59,6 @@ impl Windows {
         }
 
         Arc::clone(&self.main)
-    }
-
-    /// Returns the log that has the pauses of all primaries.
-    pub(super) fn all_pauses(&self) -> &Arc<PauseLog> {
-        self.main.pauses()
     }
 
     fn of_shard(&self, primary: Arc<str>) -> SharedWindow {

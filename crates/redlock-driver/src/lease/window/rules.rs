@@ -273,7 +273,9 @@ impl<L> AcquireWindow<L> {
     }
 
     fn has_room(&self) -> bool {
-        self.in_flight < self.size.get()
+        // The poller sleeps for most of a pause, and would fill a window that has shrunk to one.
+        let without_poller = self.in_flight - usize::from(self.poller.is_some());
+        without_poller < self.size.get()
     }
 
     const fn slot(&self, now: Instant, timeout: Duration) -> WindowSlot {

@@ -58,7 +58,12 @@ fn limit_begins_after_the_pause_unless_a_replica_is_lost() {
         let begun = world.now();
 
         // Each caller keeps what it gets, so the last one finds all taken after the pause.
-        let caller = async || (call.acquire_within(&manager).await, world.now() - begun);
+        let caller = async || {
+            (
+                call.acquire_within(&manager, "{a}").await,
+                world.now() - begun,
+            )
+        };
         let results = join_all([caller(), caller(), caller()]).await;
 
         let (acquired, failed): (Vec<_>, Vec<_>) = results.iter().partition(|(it, _)| it.is_ok());
@@ -123,6 +128,140 @@ fn call_for_several_locks_holds_none_while_one_server_pauses() {
     });
 }
 
+#[test]
+fn pause_of_one_shard_prolongs_no_limit_on_another() {
+    let scenario = |_, choices: &mut Choices| calm_scenario(Deployment::Cluster, choices);
+    let is_connected = [false, true];
+    let cases = Call::ALL.map(|call| is_connected.map(|it| (call, it)));
+
+    let cases = cases.into_iter().flatten();
+    play_cases(cases, scenario, async |world, (call, is_connected)| {
+        let [holder, manager] = [0, 1].map(|client| manager(&world, client));
+        let _held = holder.lock_all(call.names("{b}")).acquire().await.unwrap();
+        if is_connected {
+            drop(manager.lock("{b}first").acquire().await.unwrap());
+        }
+
+        let primary = world.state().primary();
+        world.state().restart(primary, 10);
+        pause(100).await;
+
+        // The second caller waits behind the first.
+        let begun = world.now();
+        let caller = async || {
+            let result = call.acquire_within(&manager, "{b}").await;
+            require(&world, "exclusion", result.is_err());
+            require(&world, "deadline", world.now() <= begun + LIMIT + SLACK);
+        };
+        let paused = manager.lock("{a}paused");
+        let (lease, _) = join(paused.acquire(), join(caller(), caller())).await;
+
+        require_ok(&world, lease);
+        require(&world, "exclusion", world.now() >= begun + GUARD - 100);
+    });
+}
+
+/// The manager does not know yet which primary has which slot.
+#[test]
+fn limit_of_a_first_call_begins_after_the_pause_of_its_shard() {
+    let scenario = |_, choices: &mut Choices| calm_scenario(Deployment::Cluster, choices);
+
+    play_cases(Call::ALL, scenario, async |world, call| {
+        let primary = world.state().primary();
+        world.state().restart(primary, 10);
+        pause(100).await;
+
+        let manager = manager(&world, 0);
+        let caller = async || {
+            let lease = call.acquire_within(&manager, "{a}").await;
+            drop(require_ok(&world, lease));
+        };
+        join_all([caller(), caller(), caller()]).await;
+    });
+}
+
+/// The late replies have left room for one attempt in the manager's window.
+#[test]
+fn calls_wait_for_a_pause_that_follows_a_slow_spell() {
+    let kinds = [Pause::Restart, Pause::Promotion, Pause::LostReplica];
+
+    play_cases(kinds, scenario, async |world, kind| {
+        let manager = manager(&world, 0);
+        drop(manager.lock("{a}first").acquire().await.unwrap());
+        let call = async |name: String, delay: Millis| {
+            pause(delay).await;
+            manager.lock(name).acquire().await.map(drop)
+        };
+
+        world.state().backlog.latency = Some(700..=700);
+        let slow_calls = (0..650).map(|number| call(format!("{{a}}slow{number}"), number * 20));
+        let later_calls = async {
+            pause(13_000).await;
+            world.state().backlog.latency = None;
+            kind.cause(&world).await;
+
+            pause(300).await;
+            join_all((0..100).map(|number| call(format!("{{a}}{number}"), number * 20))).await
+        };
+        let (_, results) = join(join_all(slow_calls), later_calls).await;
+
+        for result in results {
+            require_ok(&world, result);
+        }
+    });
+}
+
+#[test]
+fn long_call_waits_for_a_second_pause() {
+    let kinds = [Pause::Restart, Pause::LostReplica];
+    // The second pause begins shortly before the limit of the first, or after it.
+    let cases = kinds.map(|kind| [29_000, 36_000].map(|delay| (kind, delay)));
+
+    let cases = cases.into_iter().flatten();
+    play_cases(cases, scenario, async |world, (kind, delay)| {
+        world.state().restart_empty(0, 10);
+        pause(100).await;
+        let holder = super::lock(&world, 1);
+        let waiter = super::lock(&world, 0).configure(|settings| settings.attempts(500));
+
+        let hold = async {
+            let lease = holder.acquire().await.unwrap();
+            pause(delay - GUARD).await;
+            kind.cause(&world).await;
+            pause(700).await;
+            require_ok(&world, lease.release().await);
+        };
+        let wait = async {
+            // The waiter polls later than the holder.
+            pause(20).await;
+            require_ok(&world, waiter.acquire().await);
+            require(&world, "exclusion", world.now() >= delay);
+        };
+        join(hold, wait).await;
+    });
+}
+
+#[test]
+fn call_ends_although_its_server_restarts_again_and_again() {
+    // The server grants nothing between its restarts, or the lock is taken there.
+    play_cases([1_500, 8_000], scenario, async |world, interval| {
+        let _held = super::lock(&world, 1).acquire().await.unwrap();
+        let waiter = super::lock(&world, 0).configure(|settings| settings.attempts(100));
+
+        let restarts = async {
+            for _ in 0..60_000 / interval {
+                world.state().restart(0, 100);
+                pause(interval).await;
+            }
+        };
+        let wait = async {
+            require(&world, "exclusion", waiter.acquire().await.is_err());
+            require(&world, "deadline", world.now() <= 50_000);
+        };
+        join(restarts, wait).await;
+    });
+}
+
 /// Why a server grants nothing for a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pause {
@@ -138,6 +277,8 @@ enum Call {
     Lock,
     LockAll,
     LockAny,
+    /// A `lock_any` of so many resources that its callers share a search.
+    Pool,
     Locks,
 }
 
@@ -201,25 +342,48 @@ impl Pause {
 }
 
 impl Call {
-    const ALL: [Self; 4] = [Self::Lock, Self::LockAll, Self::LockAny, Self::Locks];
+    const ALL: [Self; 5] = [
+        Self::Lock,
+        Self::LockAll,
+        Self::LockAny,
+        Self::Pool,
+        Self::Locks,
+    ];
 
-    /// Returns how many callers can succeed.
+    /// Returns how many of three callers can succeed.
     const fn resources(self) -> usize {
         match self {
+            Self::Pool => 3,
             Self::LockAny => 2,
             Self::Lock | Self::LockAll | Self::Locks => 1,
         }
     }
 
-    async fn acquire_within(self, manager: &Manager<Simulated>) -> Result<Box<dyn Send>, Error> {
-        let (limit, names) = (duration(LIMIT), ["{a}one", "{a}two"]);
+    /// Returns the resources of this call in the slot of `tag`.
+    fn names(self, tag: &str) -> Vec<String> {
+        let count = match self {
+            Self::Lock => 1,
+            Self::LockAll | Self::LockAny | Self::Locks => 2,
+            Self::Pool => 12,
+        };
+        (0..count).map(|number| format!("{tag}{number}")).collect()
+    }
+
+    async fn acquire_within(
+        self,
+        manager: &Manager<Simulated>,
+        tag: &str,
+    ) -> Result<Box<dyn Send>, Error> {
+        let (limit, names) = (duration(LIMIT), self.names(tag));
 
         Ok(match self {
-            Self::Lock => Box::new(manager.lock(names[0]).acquire_within(limit).await?),
+            Self::Lock => Box::new(manager.lock(&*names[0]).acquire_within(limit).await?),
             Self::LockAll => Box::new(manager.lock_all(names).acquire_within(limit).await?),
-            Self::LockAny => Box::new(manager.lock_any(names).acquire_within(limit).await?),
+            Self::LockAny | Self::Pool => {
+                Box::new(manager.lock_any(names).acquire_within(limit).await?)
+            }
             Self::Locks => {
-                let locks = Locks::new(names.map(|name| manager.lock(name)));
+                let locks = Locks::new(names.into_iter().map(|name| manager.lock(name)));
                 Box::new(locks.acquire_within(limit).await.map_err(|it| it.error)?)
             }
         })
