@@ -130,6 +130,8 @@ pub use restart_guard::{OtherHolders, RestartGuard};
 #[doc(hidden)]
 pub use run_identity::{RunChange, RunIdentity, RunInfo, RunReport};
 pub use settlement::{Settlement, SettlementStep};
+#[doc(hidden)]
+pub use spec::CounterSharing;
 pub use spec::LeaseSpec;
 pub use text::printable;
 #[doc(hidden)]

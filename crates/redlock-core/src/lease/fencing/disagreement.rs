@@ -13,6 +13,7 @@ use crate::lease::nodes::{RoundResult, Tally, VoteState};
 use crate::lease::outbox::Broadcast;
 use crate::lease::overrides::SecondStep;
 use crate::lease::phase::MAX_REPETITIONS;
+use crate::spec::CounterSharing;
 use crate::time::Instant;
 use crate::token::FencingToken;
 
@@ -46,7 +47,7 @@ impl LeaseMachine {
     /// Whether different numbers are settled in a second step. A take-over cannot be repeated: its
     /// ticket is used up.
     pub(in crate::lease) fn takes_second_step(&self) -> bool {
-        self.spec.shares_counter() || self.is_taking_over()
+        self.spec.counter_sharing() == CounterSharing::Declared || self.is_taking_over()
     }
 
     /// Returns when to repeat an attempt whose quorum has given different numbers, although a

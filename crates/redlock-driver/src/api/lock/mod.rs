@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{fmt, slice};
 
-use redlock_core::{Config, ConfigBuilder, Error, LeaseSpec, Renewal, Ticket};
+use redlock_core::{Config, ConfigBuilder, CounterSharing, Error, LeaseSpec, Renewal, Ticket};
 
 use self::acquire::{Acquirer, Call};
 use self::repeat::Repeated;
@@ -72,7 +72,7 @@ pub struct Lock<R> {
     /// The key of the fencing counter.
     fencing: Option<Arc<str>>,
     /// Whether other resources use that counter too.
-    shares_counter: bool,
+    counter_sharing: CounterSharing,
     label: Option<Arc<str>>,
     builder: ConfigBuilder,
     /// Built from the fields above.
@@ -415,7 +415,10 @@ impl<R: Runtime> Lock<R> {
     /// For a counter that several resources share, use [`shared_fencing`](Self::shared_fencing).
     pub fn fencing(mut self, key: impl Into<Arc<str>>) -> Self {
         self.fencing = Some(key.into());
-        self.shares_counter = false;
+        self.counter_sharing = match self.several {
+            Some(_) => CounterSharing::Inferred,
+            None => CounterSharing::None,
+        };
         self.rebuild_spec()
     }
 
@@ -430,7 +433,7 @@ impl<R: Runtime> Lock<R> {
     /// On several nodes it does not work through a transport of your own.
     pub fn shared_fencing(mut self, key: impl Into<Arc<str>>) -> Self {
         self.fencing = Some(key.into());
-        self.shares_counter = true;
+        self.counter_sharing = CounterSharing::Declared;
         self.rebuild_spec()
     }
 
@@ -555,7 +558,7 @@ impl<R: Runtime> Lock<R> {
             resource,
             several: None,
             fencing: None,
-            shares_counter: false,
+            counter_sharing: CounterSharing::None,
             label: None,
             builder,
             spec,

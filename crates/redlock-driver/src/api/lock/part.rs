@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use std::time::Duration;
 
-use redlock_core::{ConfigBuilder, Error, Instant};
+use redlock_core::{ConfigBuilder, CounterSharing, Error, Instant};
 
 use super::Lock;
 use super::acquire::{Acquirer, Call};
@@ -88,6 +88,16 @@ impl<R: Runtime> Lock<R> {
         }
 
         self.fencing.as_deref()
+    }
+
+    /// Notes that a lock on another resource has the same fencing counter.
+    pub(crate) fn infer_shared_counter(mut self) -> Self {
+        if self.counter_sharing != CounterSharing::None {
+            return self;
+        }
+
+        self.counter_sharing = CounterSharing::Inferred;
+        self.rebuild_spec()
     }
 
     /// Sorts locks alike in all clients, if they use the same names.

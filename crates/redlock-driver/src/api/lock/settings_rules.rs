@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use redlock_core::{ConfigError, Error, FencingUnsupported, LeaseSpec};
+use redlock_core::{ConfigError, CounterSharing, Error, FencingUnsupported, LeaseSpec};
 
 use super::Lock;
 use super::acquire::Acquirer;
@@ -49,7 +49,7 @@ impl<R: Runtime> Lock<R> {
     }
 
     /// Adds the fencing counter with this key, if the nodes can keep it.
-    fn add_fencing(&self, mut spec: LeaseSpec, fencing: &Arc<str>) -> Result<LeaseSpec, Error> {
+    fn add_fencing(&self, spec: LeaseSpec, fencing: &Arc<str>) -> Result<LeaseSpec, Error> {
         // The client proposes a fencing number if several nodes must agree on it, or if it follows
         // the clock. The proposal is an extra of the command.
         let nodes = spec.nodes().len();
@@ -59,13 +59,11 @@ impl<R: Runtime> Lock<R> {
         }
 
         // A shared counter needs a further script only to settle different numbers between nodes.
-        if self.shares_counter && nodes > 1 {
+        if self.counter_sharing == CounterSharing::Declared && nodes > 1 {
             self.acquirer
                 .require_redis("shared_fencing on several nodes")?;
         }
-        if self.shares_counter {
-            spec = spec.with_shared_counter();
-        }
+        let spec = spec.with_counter_sharing(self.counter_sharing);
 
         // The scripts of a queue name their own keys.
         let spec = if self.acquirer.context().counters.is_of_claims {

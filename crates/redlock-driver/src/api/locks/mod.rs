@@ -65,8 +65,20 @@ impl<R: Runtime> Locks<R> {
     /// Combines these locks. Nothing is sent yet. Locks that cannot be combined are reported by the
     /// acquire.
     pub fn new(locks: impl IntoIterator<Item = Lock<R>>) -> Self {
+        let locks: Vec<_> = locks.into_iter().collect();
+        let is_shared = find_shared_counters(&locks);
+
+        let mut parts = Vec::with_capacity(locks.len());
+        for (lock, is_shared) in locks.into_iter().zip(is_shared) {
+            if is_shared {
+                parts.push(lock.infer_shared_counter());
+            } else {
+                parts.push(lock);
+            }
+        }
+
         Self {
-            parts: locks.into_iter().collect(),
+            parts: parts.into(),
         }
     }
 
@@ -239,6 +251,25 @@ impl<R: Runtime> Locks<R> {
 
         Ok(())
     }
+}
+
+/// Returns for each lock whether another one has its fencing counter, on the same nodes.
+fn find_shared_counters<R: Runtime>(locks: &[Lock<R>]) -> Vec<bool> {
+    let mut first_users = BTreeMap::new();
+    let mut is_shared = vec![false; locks.len()];
+
+    for (part, lock) in locks.iter().enumerate() {
+        let Some(counter) = lock.counter() else {
+            continue;
+        };
+
+        let first = *first_users.entry((lock.nodes(), counter)).or_insert(part);
+        if first != part {
+            is_shared[first] = true;
+            is_shared[part] = true;
+        }
+    }
+    is_shared
 }
 
 impl<R> fmt::Debug for Locks<R> {

@@ -1,6 +1,7 @@
 //! Plays fixed scenarios with the default settings. That of a gap must fail while the gap is open.
 
 mod address;
+mod counters;
 mod late_replica;
 mod partition;
 mod pauses;
