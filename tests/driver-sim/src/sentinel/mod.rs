@@ -91,6 +91,15 @@ pub(crate) async fn replace_frozen_primary(world: &World, choices: &mut Choices)
     deployment.tidy_up().await;
 }
 
+/// Plays `SENTINEL FAILOVER` as the first failover of a run.
+pub(crate) async fn fail_over_on_command(world: &World) {
+    let mut deployment = Deployment::new(world, 0);
+    deployment
+        .play(Operation::Planned, &mut Choices::new(0))
+        .await;
+    deployment.tidy_up().await;
+}
+
 /// Plays random operations, beside the other faults, for as long as faults begin.
 pub(crate) async fn operate(world: World, mut choices: Choices) {
     let mut deployment = Deployment::new(&world, 0);

@@ -367,7 +367,8 @@ impl<R: Runtime> Lock<R> {
     }
 
     /// Does what [`try_acquire`](Self::try_acquire) does, but waits for replicas for `limit` at most.
-    /// For `redlock-claims`, and not part of the API.
+    /// Without a limit, it also waits while sentinels replace the primary. For `redlock-claims`, and
+    /// not part of the API.
     #[doc(hidden)]
     pub async fn try_acquire_within(&self, limit: Option<Duration>) -> Result<Lease<R>, Error> {
         let call = Call {
@@ -375,7 +376,20 @@ impl<R: Runtime> Lock<R> {
             logged: self.logged.as_ref(),
             ..Call::default()
         };
-        let call = pin!(self.acquire_in(AcquireMode::Once, call));
+
+        // A caller with a limit tries again by itself, for as long as it has time.
+        let waits_for_failover = limit.is_none() && self.acquirer.has_sentinels();
+        let repeated = Repeated {
+            locks: if waits_for_failover {
+                slice::from_ref(self)
+            } else {
+                &[]
+            },
+            stall_limit: Duration::ZERO,
+        };
+
+        let make_try = |_| self.acquire_in(AcquireMode::Once, call);
+        let call = pin!(repeated.run(|error| error, |_| &[], make_try));
         self.end_call(self.cooperative(call).await)
     }
 

@@ -5,6 +5,7 @@ mod counters;
 mod late_replica;
 mod partition;
 mod pauses;
+mod queue_calls;
 
 use std::fmt::Debug;
 

@@ -13,6 +13,7 @@ use crate::redis::rules::pipeline::{BatchId, Pipeline, ReplicaConfirmation};
 use crate::redis::rules::requests::repeated_releases::LastTry;
 use crate::redis::rules::sentinel::ConfirmationScope;
 use crate::redis::sentinel::{SentinelVerdict, View, ViewChange, failover_cause};
+use crate::request::Request;
 
 /// Failovers by sentinels.
 impl<S> NodeMachine<S> {
@@ -65,7 +66,7 @@ impl<S> NodeMachine<S> {
     }
 
     /// Closes all connections, so that no reply of the old primary counts. Requests wait for the
-    /// next primary.
+    /// next primary: the calls of a queue at their callers, and all others here.
     fn begin_failover(&mut self, now: Instant) {
         self.phase = Phase::Failover;
         self.dialer.cancel(&mut self.out);
@@ -73,7 +74,10 @@ impl<S> NodeMachine<S> {
         let cause = failover_cause(CauseKind::Disconnected);
         self.fail_held(now, &cause);
         self.close_all(now, &cause);
-        self.report_down(now, failover_cause(CauseKind::Unreachable));
+
+        let cause = failover_cause(CauseKind::Unreachable);
+        self.fail_waiting(now, &cause, Request::is_queue_call);
+        self.report_down(now, cause);
 
         // The next primary has not failed yet, but may lack the last releases.
         self.backoff.forget_failures();

@@ -1,0 +1,44 @@
+//! The calls of a queue wait while sentinels replace the primary.
+
+use futures_util::future::{join, join_all};
+use redlock_claims::Claims;
+
+use super::{calm_scenario, play_cases, require, require_ok};
+use crate::choices::{Choices, Millis};
+use crate::defaults::Deployment;
+use crate::sentinel::fail_over_on_command;
+use crate::world::handle::pause;
+use crate::world::queue::NAME;
+use crate::world::runtime::manager;
+
+/// Some call begins just so long before the new primary is found as its timeout is.
+#[test]
+fn no_call_fails_in_a_planned_failover() {
+    let scenario = |distance, choices: &mut Choices| {
+        let mut scenario = calm_scenario(Deployment::Sentinel, choices);
+        scenario.clients[0].distances.fill(distance);
+        scenario
+    };
+
+    play_cases([1, 5, 20], scenario, async |world, _| {
+        let manager = manager(&world, 0);
+        let queue = Claims::new(&manager, NAME).unwrap();
+        queue.add("first", "").await.unwrap();
+
+        let add = async |number: Millis| {
+            pause(number * 5).await;
+            let id = number.to_string();
+            require_ok(&world, queue.add(&id, "").await);
+            id
+        };
+        let claim = async |number: Millis| {
+            pause(number * 100).await;
+            require_ok(&world, queue.try_claim().await)
+        };
+        let calls = join(join_all((0..600).map(add)), join_all((0..30).map(claim)));
+        let ((ids, _claims), ()) = join(calls, fail_over_on_command(&world)).await;
+
+        let are_stored = ids.iter().all(|id| world.state().has_item(0, id));
+        require(&world, "loss", are_stored);
+    });
+}
