@@ -159,7 +159,7 @@ impl<R: Runtime> Claims<R> {
     /// Claims the next item, or returns `None` if there is none at the moment.
     ///
     /// It takes one request, and one more for each 64 items on its way that it has to set aside or
-    /// put off.
+    /// put off. While sentinels replace the primary, it waits for up to 30 s.
     ///
     /// # Cancel safety
     /// The future may be dropped at any point. An item that the server has handed out meanwhile is

@@ -21,7 +21,7 @@ use std::task::{Poll, Waker};
 use futures_channel::oneshot;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use redlock_core::{Cause, CauseKind, Fault, Instant};
+use redlock_core::{Cause, CauseKind, Fault, Instant, NodePause};
 
 use super::batch_rules::{CallBatch, CallReply, IdAndPayload, QueueCall, max_calls_per_batch};
 use super::in_flight_rules::{LinkEstimate, Window};
@@ -162,7 +162,7 @@ impl QueueCalls {
             let mut has_unacknowledged = false;
             while let Poll::Ready(Some((batch, result))) = in_flight.poll_next_unpin(cx) {
                 if let Sent::Ended(reply) = result {
-                    sent.on_ended(EndedBatch { batch, reply }, backlog, runtime.now());
+                    sent.on_ended(EndedBatch { batch, reply }, backlog, node, runtime.now());
                 } else {
                     has_unacknowledged = true;
                     sent.on_unacknowledged(&batch, runtime.now());
@@ -246,16 +246,16 @@ impl SentBatches {
     }
 
     /// Adapts the window to the result of a batch, frees its room, and keeps it for delivery.
-    fn on_ended(&mut self, ended: EndedBatch, backlog: &Backlog, now: Instant) {
+    fn on_ended(&mut self, ended: EndedBatch, backlog: &Backlog, node: &Node, now: Instant) {
         let took = now.saturating_since(ended.batch.sent_at);
         let was_slow = took >= ended.batch.timeout / 4;
 
-        match ended.reply.as_ref().map_err(Fault::cause) {
+        match &ended.reply {
             Ok(_) => {
                 self.window.on_reply(ended.batch.flight, took);
                 self.last_reply_at = Some(now);
             }
-            Err(cause) if was_slow || cause.kind() == CauseKind::Timeout => {
+            Err(fault) if was_slow || fault.cause().kind() == CauseKind::Timeout => {
                 self.window.reset_link();
 
                 // Slow failures, one window after the other, would keep the last call waiting for
@@ -264,8 +264,14 @@ impl SentBatches {
                 let has_replied_since = self
                     .last_reply_at
                     .is_some_and(|at| at > ended.batch.sent_at);
-                if !has_replied_since {
-                    backlog.fail_late(now, cause);
+
+                // Calls that have waited for a failover have not waited for this server, so they
+                // get their own try at it.
+                let was_sent = matches!(fault, Fault::Unknown(_));
+                let follows_failover = was_sent && backlog.has_waited_for_failover(node, now);
+
+                if !has_replied_since && !follows_failover {
+                    backlog.fail_late(now, fault.cause());
                 }
             }
             // A quick failure says nothing about the speed of the link.
@@ -323,6 +329,17 @@ impl Backlog {
         let mut waiting = lock(&self.waiting);
         waiting.calls.push_back(call);
         waiting.waker.take()
+    }
+
+    /// Returns whether sentinels have replaced the primary during the wait of the oldest call, and
+    /// that may wait on.
+    fn has_waited_for_failover(&self, node: &Node, now: Instant) -> bool {
+        let Some(begun) = lock(&self.waiting).calls.front().map(|call| call.begun) else {
+            return false;
+        };
+
+        let waited = now.saturating_since(begun);
+        waited < NodePause::MAX_WAIT && node.had_failover(waited)
     }
 
     /// Fails the calls that have waited for their timeout, because the server has stopped replying.

@@ -1,7 +1,8 @@
 //! The calls of a queue wait while sentinels replace the primary.
 
-use futures_util::future::{join, join_all};
-use redlock_claims::Claims;
+use futures_util::future::{join, join_all, join3};
+use redlock_claims::{Claims, Error};
+use redlock_core::Fault;
 
 use super::{calm_scenario, play_cases, require, require_ok};
 use crate::choices::{Choices, Millis};
@@ -40,5 +41,36 @@ fn no_call_fails_in_a_planned_failover() {
 
         let are_stored = ids.iter().all(|id| world.state().has_item(0, id));
         require(&world, "loss", are_stored);
+    });
+}
+
+/// Most calls are still unsent when the first ones time out at the new primary.
+#[test]
+fn late_reply_of_the_new_primary_fails_no_call_that_was_not_sent() {
+    let scenario = |(), choices: &mut Choices| calm_scenario(Deployment::Sentinel, choices);
+
+    play_cases([()], scenario, async |world, ()| {
+        let queue = Claims::new(&manager(&world, 0), NAME).unwrap();
+        queue.add("first", "").await.unwrap();
+
+        let add = async |number: Millis| {
+            pause(50 + number).await;
+            queue.add(&number.to_string(), "").await
+        };
+        let stall = async {
+            while !world.state().has_item(0, "0") {
+                pause(1).await;
+            }
+            world.state().freeze(0, 700);
+        };
+        let adds = join_all((0..600).map(add));
+        let (results, (), ()) = join3(adds, stall, fail_over_on_command(&world)).await;
+
+        let (added, failed): (Vec<_>, Vec<_>) = results.into_iter().partition(Result::is_ok);
+        require(&world, "progress", added.len() > failed.len());
+
+        let was_sent = |result: &_| matches!(result, Err(Error::Server(Fault::Unknown(_))));
+        require(&world, "error", !failed.is_empty());
+        require(&world, "error", failed.iter().all(was_sent));
     });
 }
