@@ -286,7 +286,7 @@ impl fmt::Display for FindingKind {
             }
             Self::FailoverByAddress => f.write_str(
                 "has replicas behind a plain URL. A failover can give two holders if a network partition leaves a client \
-                 with the old primary, or the address leads only there for more than 2 s or when a program starts",
+                 with the old primary, or the address leads only there for more than 7 s or when a program starts",
             ),
             Self::Unprotected { hazard, reason: Some(reason) } => {
                 write!(f, "has no protection against {hazard}, because {reason}")

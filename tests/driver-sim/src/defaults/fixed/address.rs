@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures_util::future::{join, join_all, join3};
 use redlock_claims::Claims;
-use redlock_driver::{Manager, Renewal};
+use redlock_driver::{Lease, Manager, Renewal};
 
 use super::{calm_scenario, lock, play_cases, require, require_ok};
 use crate::choices::{Choices, Millis, duration};
@@ -281,6 +281,56 @@ fn death_of_the_only_replica_costs_no_lease_claim_or_ticket() {
             require_ok(&world, lease.release().await);
         }
         require_ok(&world, claim.complete().await);
+    });
+}
+
+/// The ticket has less time left than the pause takes, and the client may have noticed the loss.
+#[test]
+fn death_of_the_only_replica_costs_no_ticket_that_is_about_to_expire() {
+    play_cases([0, 2_000], scenario, async |world, delay| {
+        let running = Process::running(&world).await;
+        let lock = running.manager.lock("{a}job");
+        let lease = lock.acquire().await.unwrap();
+        let ticket = lease.hand_over(duration(30_000)).await.unwrap();
+
+        pause(25_000).await;
+        world
+            .state()
+            .disturb_replica(0, ReplicaState::Gone, 3_600_000);
+        let take_over = async {
+            pause(delay).await;
+            lock.take_over(&ticket).await
+        };
+        let (_, taken_over) = join(cycle(&world, &running.manager), take_over).await;
+
+        if let Some(lease) = require_ok(&world, taken_over) {
+            require_ok(&world, lease.release().await);
+        }
+    });
+}
+
+#[test]
+fn ticket_is_taken_over_once_in_a_planned_failover() {
+    play_cases(Planned::all(), scenario, async |world, case| {
+        let running = Process::running(&world).await;
+        let early = running.manager.lock("{a}job");
+        let lease = early.acquire().await.unwrap();
+        let ticket = lease.hand_over(duration(30_000)).await.unwrap();
+
+        let at_old_primary = async {
+            pause(100).await;
+            early.take_over(&ticket).await
+        };
+        let at_new_primary = async {
+            pause(case.delay + 1).await;
+            manager(&world, 1).lock("{a}job").take_over(&ticket).await
+        };
+        let ((), first, second) = join3(case.play(&world), at_old_primary, at_new_primary).await;
+
+        let holders = [first, second].into_iter().flatten();
+        let holders = holders.filter(Lease::is_valid).count();
+        require(&world, "exclusion", holders < 2);
+        require(&world, "progress", holders > 0);
     });
 }
 

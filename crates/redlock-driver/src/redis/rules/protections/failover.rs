@@ -31,7 +31,8 @@ pub(crate) struct FailoverDetection {
 
 /// The dials after one loss of the last replica.
 struct Redials {
-    lost_at: Instant,
+    /// When the last redial of the pause is due.
+    pause_until: Instant,
     /// The replica is still online, and writes have waited for it for a whole pause.
     is_silent: bool,
     next_at: Instant,
@@ -220,11 +221,11 @@ impl FailoverDetection {
         };
         redials.last_of_pause.take_if(|last| began >= *last);
 
-        let since_loss = began.saturating_since(redials.lost_at);
+        let since_pause = began.saturating_since(redials.pause_until);
         if let Some(last) = redials.last_of_pause {
             redials.next_at = last.min(began.saturating_add(REDIAL_INTERVAL));
-        } else if since_loss < DETECTION_TIME {
-            redials.next_at = began.saturating_add(since_loss.max(REDIAL_INTERVAL));
+        } else if since_pause < DETECTION_TIME {
+            redials.next_at = began.saturating_add(since_pause.max(REDIAL_INTERVAL));
         } else {
             self.redials = None;
         }
@@ -305,11 +306,12 @@ impl FailoverDetection {
             } else {
                 REPLICA_PAUSE
             };
+            let pause_until = now.saturating_add(pause);
             self.redials = Some(Redials {
-                lost_at: now,
+                pause_until,
                 is_silent,
                 next_at: now,
-                last_of_pause: Some(now.saturating_add(pause)),
+                last_of_pause: Some(pause_until),
             });
         }
     }
@@ -321,7 +323,7 @@ const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long calls wait for the last redial of a pause.
 const MAX_REDIAL_TIME: Duration = Duration::from_millis(500);
 
-/// After this time, the replacement of old connections is soon enough.
+/// So long after the pause, the replacement of old connections is soon enough.
 const DETECTION_TIME: Duration = Duration::from_secs(15);
 
 /// For how long a node refuses an old primary. Sentinels demote that within 20 s. An operator's return

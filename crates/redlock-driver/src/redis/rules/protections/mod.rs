@@ -567,7 +567,11 @@ impl<S> NodeProtections<S> {
             let eviction = self.eviction.as_ref().filter(|it| it.is_recent(now))?;
             eviction.refusal(now, self.server.state(), request)
         };
-        let pause = || self.pause().filter(|_| request.needs_open_server());
+        let pause = || match self.pause()? {
+            // The reply to such a write waits for the end of the pause.
+            Problem::LostReplica if request.needs_current_primary() => None,
+            problem => request.needs_open_server().then_some(problem),
+        };
 
         let cause = self.restart.refusal(request);
         let cause = cause.or_else(|| pause().map(Problem::cause));
