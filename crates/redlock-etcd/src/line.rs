@@ -19,7 +19,7 @@ use tokio::sync::watch::{Sender, channel};
 
 use crate::api::{LeaseKeepAliveRequest, LeaseRevokeRequest, RangeRequest};
 use crate::cluster::{CallError, Cluster, Deadline, Tries};
-use crate::keys::{Acquired, Keys};
+use crate::keys::{Acquired, Keys, REPEAT_FOR};
 use crate::watch::watch;
 
 /// The places of one transport.
@@ -95,12 +95,20 @@ impl Lines {
 
             // The stream ends at once, but `left` also waits until the place is deleted.
             drop(is_first);
-            let lease = *waiter.lease.borrow();
-            if let Some(id) = lease {
-                lines.forget(&key, id);
-                lines.revoke(id).await;
-            }
+            let Some(id) = *waiter.lease.borrow() else {
+                return;
+            };
+            lines.forget(&key, id);
+            let revoked = lines.revoke(id, lines.end()).await;
             drop(waiter);
+
+            // After an outage, etcd's leader renews each lease, so the place would hold up the
+            // line for its ttl. `left` does not wait for this.
+            if revoked.is_err_and(|error| !error.is_final) {
+                let _ = lines
+                    .revoke(id, lines.cluster.in_background(REPEAT_FOR))
+                    .await;
+            }
         });
 
         stream::unfold(changes, |mut changes| async {
@@ -187,7 +195,8 @@ impl Lines {
             // The channel closes when the task ends.
             while lease.changed().await.is_ok() {}
         } else if let Some(id) = id {
-            self.revoke(id).await;
+            // After an error the place expires.
+            let _ = self.revoke(id, self.end()).await;
         }
     }
 
@@ -319,16 +328,12 @@ impl Lines {
 
     /// Revokes the lease of a place. That deletes the place, and refuses a transaction that is
     /// still on its way.
-    async fn revoke(&self, id: i64) {
-        // After an error the place expires.
-        let _ = self
-            .cluster
-            .change(
-                &LeaseRevokeRequest { id },
-                &mut Tries::default(),
-                self.end(),
-            )
-            .await;
+    async fn revoke(&self, id: i64, deadline: Deadline) -> Result<(), CallError> {
+        let request = LeaseRevokeRequest { id };
+        let mut tries = Tries::default();
+
+        self.cluster.change(&request, &mut tries, deadline).await?;
+        Ok(())
     }
 
     fn forget(&self, key: &str, lease: i64) {

@@ -6,5 +6,5 @@ mod steps;
 pub(crate) mod transaction;
 
 pub(crate) use self::extensions::Extensions;
-pub(crate) use self::releases::{CleanUp, Release, Releases, RunningAcquire};
+pub(crate) use self::releases::{CleanUp, REPEAT_FOR, Release, Releases, RunningAcquire};
 pub(crate) use self::steps::{Acquired, Keys};

@@ -88,6 +88,29 @@ async fn place_of_a_dead_waiter_expires_and_refuses_no_acquire() {
     assert!(places(&servers).is_empty());
 }
 
+/// The leader renews each lease after the outage, so only a revocation removes the place in time.
+#[tokio::test(flavor = "multi_thread")]
+async fn place_that_is_left_in_an_outage_is_revoked_after_it_and_delays_no_close() {
+    let (servers, key) = (EtcdCluster::start(1), "r".into());
+    let transport = node(&servers).transport(&Tokio::default()).unwrap();
+    let mut place = pin!(transport.join_line(&key).unwrap());
+    assert_eq!(place.next().await, Some(true));
+
+    servers.kill(0);
+    assert_eq!(place.next().await, None);
+
+    // `close` waits for this, which ends with the first try to revoke the place.
+    let cleaned_up = tokio::time::timeout(HANG_LIMIT, transport.cleaned_up());
+    cleaned_up.await.unwrap();
+
+    servers.restart(0);
+    servers.wait_until_ready();
+    eventually("the place is gone", async || places(&servers).is_empty()).await;
+
+    let expired = servers.metric("etcd_debugging_server_lease_expired_total");
+    assert_eq!(expired, 0);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn user_with_the_right_to_one_key_waits_without_a_line() {
     let servers = EtcdCluster::builder().arg("--bcrypt-cost", "4").start(1);
