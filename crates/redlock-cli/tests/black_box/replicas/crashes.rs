@@ -1,12 +1,16 @@
 //! One crash costs no lease.
 
+use std::thread;
+
 use redis::cmd;
 use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers, wait_until};
 use redlock_tokio::{Config, Lease, Manager};
 use tokio::time::sleep;
 
-use super::support::{cluster, connected_manager, has_key, primary_of, resource, runtime, seconds};
-use crate::support::{ms, urls};
+use super::support::{
+    cluster, connected_manager, has_key, primary_of, program, resource, runtime, seconds,
+};
+use crate::support::{Running, ms, urls};
 
 #[test]
 #[ignore = "slow"]
@@ -43,6 +47,44 @@ fn leases_with_a_shared_counter_replace_the_keys_of_their_predecessors() {
             lease.release().await.unwrap();
         }
     });
+}
+
+#[test]
+#[ignore = "slow"]
+fn jobs_of_a_fenced_semaphore_replace_the_keys_of_their_predecessors() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().start();
+    let start_jobs = |command: &str| {
+        let slots = "--any --resource slot:0 --resource slot:1 --resource slot:2";
+        let line = format!("run {slots} --fence fence --wait 60s -- {command}");
+        let jobs = [(); 3].map(|()| Running::start(&mut program(&server.url(), &line)));
+
+        wait_until("all slots are taken", HANG_LIMIT, || {
+            (0..3).all(|slot| server.get(&format!("slot:{slot}")).is_some())
+        });
+        jobs
+    };
+
+    let earlier = start_jobs("sleep 4");
+    cmd("SAVE").exec(&mut server.connection()).unwrap();
+    for mut job in earlier {
+        job.finish().succeeded();
+    }
+
+    let jobs = start_jobs("sleep 6");
+    let latest: u64 = server.get("fence").unwrap().parse().unwrap();
+    thread::sleep(seconds(1));
+
+    // A job with a later token is the first to restore its lease.
+    server.kill();
+    server.restart();
+    server.set("fence", &(latest + 1).to_string());
+
+    for mut job in jobs {
+        job.finish().succeeded();
+    }
 }
 
 #[test]

@@ -1,15 +1,20 @@
-//! Three processes lock through HAProxy while Sentinel replaces the primary. No two hold the lock.
+//! Three processes lock through HAProxy while Sentinel replaces the primary. No two hold the lock,
+//! and a queue loses no item. HAProxy has its default timing.
 
+use std::collections::BTreeSet;
 use std::env;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use redis::{Commands as _, Connection, cmd};
+use redis::{Commands as _, Connection, InfoDict, cmd};
 use redlock_tests::harness::{
     HANG_LIMIT, HaProxy, SentinelDeployment, Server, may_own_servers, wait_until,
 };
 use redlock_tokio::Manager;
+use redlock_tokio::claims::Claims;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::support::{is_long, manager, resource, runtime, seconds};
@@ -18,17 +23,36 @@ use crate::support::{Running, ms};
 /// The old primary stays one for about 10 s, until a sentinel demotes it.
 #[test]
 #[ignore = "slow"]
-fn planned_failovers_give_no_overlap() {
+fn planned_failovers_give_no_overlap_and_lose_no_item() {
     let Some(site) = Site::start(HANG_LIMIT) else {
         return;
     };
 
+    let runtime = runtime();
+    let queue = Claims::new(&manager(&site.haproxy.url()), resource("queue")).unwrap();
+    runtime.block_on(queue.add("first", "")).unwrap();
+    let (stop, stopped) = oneshot::channel();
+    let producer = runtime.spawn(produce(queue.clone(), stopped));
+
     for _ in 0..rounds() {
-        let [old, new] = site.deployment.promote();
+        let [old, new] = site.promote_just_after_a_check();
         site.reconnect_while_both_are_primaries(old, new);
         site.wait_until_settled(new);
     }
     site.assert_no_overlap();
+
+    stop.send(()).unwrap();
+    let mut missing = runtime.block_on(producer).unwrap();
+    let added = missing.len();
+    runtime.block_on(async {
+        while let Some(claim) = queue.try_claim().await.unwrap() {
+            missing.remove(claim.id());
+            claim.complete().await.unwrap();
+        }
+    });
+
+    assert!(added > 100, "{added} items");
+    assert!(missing.is_empty(), "{} of {added} are lost", missing.len());
 }
 
 #[test]
@@ -56,6 +80,22 @@ fn crashed_primaries_that_return_give_no_overlap() {
     site.assert_no_overlap();
 }
 
+/// Begins an `add` each 20 ms until it is stopped. All must succeed. Returns their ids.
+async fn produce(queue: Claims, mut stopped: oneshot::Receiver<()>) -> BTreeSet<String> {
+    let mut adds = JoinSet::new();
+
+    while stopped.try_recv().is_err() {
+        let (queue, id) = (queue.clone(), adds.len().to_string());
+        adds.spawn(async move {
+            queue.add(&id, "").await.unwrap();
+            id
+        });
+        sleep(ms(20)).await;
+    }
+
+    adds.join_all().await.into_iter().collect()
+}
+
 fn rounds() -> usize {
     if is_long() { 4 } else { 1 }
 }
@@ -79,9 +119,7 @@ impl Site {
         let builder = SentinelDeployment::builder().replicas(1);
         let deployment = builder.down_after(down_after).start();
 
-        // An address must follow within 2 s. HAProxy needs two checks for that, and a busy machine adds to them.
-        let interval = if is_long() { seconds(1) } else { ms(300) };
-        let haproxy = HaProxy::start(deployment.all_servers(), interval)?;
+        let haproxy = HaProxy::start(deployment.all_servers())?;
         haproxy.wait_until_it_leads_to(&[&deployment.servers()[0]]);
 
         let witness = Server::builder().direct().start();
@@ -97,6 +135,27 @@ impl Site {
 
     fn server(&self, number: usize) -> &Server {
         &self.deployment.all_servers()[number]
+    }
+
+    /// Starts a failover when HAProxy has just found the replica in that role, so that it takes
+    /// longest to accept the new primary. Returns the numbers of the old and the new one.
+    fn promote_just_after_a_check(&self) -> [usize; 2] {
+        let replica = 1 - self.deployment.primary();
+        self.deployment
+            .wait_until_failover_would_last(Duration::ZERO);
+
+        // Only a check opens a new connection to the replica.
+        let mut connection = self.server(replica).connection();
+        let mut count_connections = || {
+            let stats: InfoDict = cmd("INFO").arg("stats").query(&mut connection).unwrap();
+            stats.get::<u64>("total_connections_received").unwrap()
+        };
+        let before = count_connections();
+        wait_until("HAProxy checks the replica", HANG_LIMIT, || {
+            count_connections() > before
+        });
+
+        self.deployment.promote()
     }
 
     /// Lets two workers connect anew in turn, as new processes would. The third keeps its manager.

@@ -11,6 +11,7 @@ mod hidden;
 mod late;
 mod old_primary;
 mod partition;
+mod planned;
 mod protections;
 mod roles;
 mod routine;

@@ -17,7 +17,7 @@ use super::support::{
 use crate::support::{Running, call, ms};
 
 /// For how long grants wait after the loss of the last replica.
-const PAUSE: Duration = seconds(2);
+const PAUSE: Duration = seconds(7);
 
 #[test]
 #[ignore = "slow"]
@@ -49,12 +49,16 @@ fn death_of_the_only_replica_pauses_calls_once_on_each_server() {
         println!("calls {calls:.1?}");
 
         extension.unwrap();
-        assert!(calls.iter().all(|took| *took <= promised(seconds(3))));
+        assert!(
+            calls
+                .iter()
+                .all(|took| *took <= promised(PAUSE + seconds(1)))
+        );
 
-        // A second pause would hold up the calls of at least 0.5 s for this long. A busy machine may
-        // hold up a single one.
-        let is_slow = |took: &&Duration| **took > PAUSE - ms(600);
-        assert!(calls[16..].iter().filter(is_slow).count() <= 1);
+        // A second pause would hold up many of the calls that begin 2 s after the first. A busy machine
+        // may hold up a single one.
+        let is_slow = |took: &&Duration| **took > ms(1_400);
+        assert!(calls[36..].iter().filter(is_slow).count() <= 1);
     });
 }
 
@@ -80,7 +84,7 @@ fn primary_is_not_down_while_a_queue_pauses_after_the_death_of_its_replica() {
             queue.claim_within(HANG_LIMIT).await
         };
         let watch = async {
-            for _ in 0..30 {
+            for _ in 0..80 {
                 sleep(ms(100)).await;
                 let health = manager.health();
                 assert!(health.is_usable(), "{health}");
@@ -90,6 +94,38 @@ fn primary_is_not_down_while_a_queue_pauses_after_the_death_of_its_replica() {
         let (added, claimed, ()) = tokio::join!(add, claim, watch);
         assert_eq!(added.unwrap(), Added::New);
         assert_eq!(claimed.unwrap().unwrap().id(), "first");
+    });
+}
+
+/// If their pauses added up, the third would have the lock after 21 s.
+#[test]
+#[ignore = "slow"]
+fn eight_processes_in_one_line_pass_the_pause_together() {
+    if !may_own_servers() {
+        return;
+    }
+    let [primary, replica] = primary_and_replica(&Server::builder().direct());
+
+    runtime().block_on(async {
+        let mut locks = Vec::new();
+        for _ in 0..=8 {
+            let manager = connected_manager(&primary.url()).await;
+            locks.push(manager.lock(resource("job")));
+        }
+        let held = locks.pop().unwrap().acquire().await.unwrap();
+
+        let turns = locks.iter().map(async |lock| {
+            let work = async |_: &Lease| sleep(ms(50)).await;
+            lock.run_within(promised(seconds(15)), work).await.unwrap();
+        });
+        let release = async {
+            sleep(seconds(1)).await;
+            replica.kill();
+            held.release().await.unwrap();
+        };
+        let ((_, ()), took) = timed(async { tokio::join!(join_all(turns), release) }).await;
+
+        assert!(took > PAUSE, "{took:?}");
     });
 }
 
@@ -121,7 +157,7 @@ fn serial_30_jobs_run_without_a_wait_at_maxclients_100_after_the_replica_has_die
         finished.succeeded();
     }
     println!("the slowest job has taken {longest:.1?} beside its work");
-    assert!(longest < PAUSE);
+    assert!(longest < seconds(2));
 }
 
 #[test]
@@ -245,10 +281,10 @@ async fn lock_and_add(manager: &Manager, number: u32) {
     acquired.unwrap().release().await.unwrap();
 }
 
-/// Checks for 3 s that no renewal of a lease waits for a pause of 2 s.
+/// Checks for 8 s that no renewal of a lease waits for the pause.
 async fn assert_renewals_go_on(lease: &Lease) {
     let whole = lease.valid_for();
-    for _ in 0..30 {
+    for _ in 0..80 {
         sleep(ms(100)).await;
         let left = lease.valid_for();
         assert!(left + ms(1_800) > whole, "{left:?} of {whole:?}");

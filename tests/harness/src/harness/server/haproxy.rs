@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
-use std::time::Duration;
 
 use redis::cmd;
 
@@ -10,7 +9,7 @@ use super::Server;
 use super::program::on_the_path_or_fetched;
 use super::proxy::Proxy;
 use crate::harness::nodes::report_not_run;
-use crate::harness::primary::{Primary, field_of, millis};
+use crate::harness::primary::{Primary, field_of};
 use crate::harness::util::clock::{HANG_LIMIT, wait_until};
 
 /// One address that leads to each server that says `role:master`, in turn.
@@ -21,19 +20,18 @@ pub struct HaProxy(Proxy);
 
 impl HaProxy {
     /// Starts the `haproxy` on the `PATH`, or the one that `cargo xtask` has fetched. It checks each
-    /// server at this interval. Without that program, reports the test as not run and returns `None`.
+    /// server with its default timing. Without that program, reports the test as not run and returns `None`.
     #[track_caller]
-    pub fn start(servers: &[Server], interval: Duration) -> Option<Self> {
+    pub fn start(servers: &[Server]) -> Option<Self> {
         let program = on_the_path_or_fetched("haproxy", "debian-haproxy/haproxy");
         if Command::new(&program).arg("-v").output().is_err() {
             report_not_run("it needs HAProxy, which `cargo xtask servers` fetches");
             return None;
         }
 
-        let interval = millis(interval);
         let lines = servers.iter().map(|server| {
             let (name, address) = (server.port(), server.public_address());
-            format!("  server {name} {address} check inter {interval}\n")
+            format!("  server {name} {address} check\n")
         });
         let lines: String = lines.collect();
 
