@@ -100,7 +100,7 @@ fn calls_of_a_whole_pause_succeed_at_a_slow_server() {
             let lease = manager.lock(format!("{{a}}{number}")).try_acquire().await;
             require_ok(world, lease);
         };
-        join_all((0..kind.length() / 2).map(call)).await;
+        join_all((0..(kind.length() + 1_000) / 2).map(call)).await;
     });
 }
 
