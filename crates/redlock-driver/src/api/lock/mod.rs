@@ -367,8 +367,8 @@ impl<R: Runtime> Lock<R> {
     }
 
     /// Does what [`try_acquire`](Self::try_acquire) does, but waits for replicas for `limit` at most.
-    /// Without a limit, it also waits while sentinels replace the primary. For `redlock-claims`, and
-    /// not part of the API.
+    /// Without a limit, a claim also waits while sentinels replace the primary. For `redlock-claims`,
+    /// and not part of the API.
     #[doc(hidden)]
     pub async fn try_acquire_within(&self, limit: Option<Duration>) -> Result<Lease<R>, Error> {
         let call = Call {
@@ -378,7 +378,8 @@ impl<R: Runtime> Lock<R> {
         };
 
         // A caller with a limit tries again by itself, for as long as it has time.
-        let waits_for_failover = limit.is_none() && self.acquirer.has_sentinels();
+        let is_claim = self.acquirer.context().counters.is_of_claims;
+        let waits_for_failover = is_claim && limit.is_none() && self.acquirer.has_sentinels();
         let repeated = Repeated {
             locks: if waits_for_failover {
                 slice::from_ref(self)
