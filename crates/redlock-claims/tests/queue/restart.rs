@@ -43,7 +43,7 @@ async fn long_guard_refuses_claims_and_takes_items() {
     let for_long = guarded(10 * HANG_LIMIT);
     for_long.add("a", "").await.unwrap();
     let refused = for_long.try_claim().await.unwrap_err();
-    assert!(refused.to_string().contains("in quarantine"), "{refused}");
+    assert!(refused.to_string().contains("restart guard"), "{refused}");
 
     let briefly = guarded(Duration::from_secs(4));
     let claimed = briefly.claim_within(HANG_LIMIT).await.unwrap();

@@ -276,7 +276,10 @@ impl fmt::Display for Cause {
             }
             CauseKind::Closed => "connection closed",
             CauseKind::NotCounted => "granted, but not counted",
-            CauseKind::Quarantined => "in quarantine",
+            CauseKind::Quarantined => match self.problem() {
+                Problem::RecentEviction | Problem::LostReplica => "leases are paused",
+                _ => "restart guard",
+            },
             CauseKind::NotReplicated => "not confirmed by replicas",
             CauseKind::Evicting => "the server is evicting keys",
             CauseKind::Stale => "connection lost while it was idle",
@@ -297,6 +300,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_the_pause_after_a_start_names_the_restart_guard() {
+        let text = |problem: Problem| problem.cause().to_string();
+
+        assert!(text(Problem::Starting).starts_with("restart guard: "));
+        assert!(text(Problem::RecentEviction).starts_with("leases are paused: "));
+        assert!(text(Problem::LostReplica).starts_with("leases are paused: "));
+    }
+
+    #[test]
     fn text_of_a_cause_is_its_kind_and_detail() {
         let kinds = [
             (CauseKind::Unreachable, "unreachable"),
@@ -310,7 +322,7 @@ mod tests {
                 "too many unanswered commands: this client has more calls than the server can take",
             ),
             (CauseKind::Closed, "connection closed"),
-            (CauseKind::Quarantined, "in quarantine"),
+            (CauseKind::Quarantined, "restart guard"),
             (
                 CauseKind::NoScripts,
                 "the server does not allow scripts, without which a lease can be neither extended nor given back",

@@ -149,7 +149,7 @@ async fn verify_and_errors_name_the_shard_or_the_url_to_use() {
             .await
             .unwrap_err()
             .to_string(),
-        "quarantine",
+        "restart guard",
     );
 
     second.config_set("maxmemory-policy", "allkeys-lru");

@@ -199,7 +199,7 @@ async fn restart_guard_prevents_a_second_holder() {
         let Err(error) = second else { continue };
         let text = error.to_string();
         assert!(
-            text.contains("in quarantine: restarted 0 s ago, no votes for 11 s more"),
+            text.contains("restart guard: restarted 0 s ago, no votes for 11 s more"),
             "{text}"
         );
         let again = managers[1]

@@ -310,7 +310,7 @@ async fn restart_guard(url: &str, server: &Server, key: &str) -> Tried {
             {
                 _ if !is_young() => break,
                 Ok(_) => return Err("a restart is not seen".to_owned()),
-                Err(error) if error.to_string().contains("in quarantine") => return Ok(()),
+                Err(error) if error.to_string().contains("restart guard") => return Ok(()),
                 // The connection is not open again yet.
                 Err(_) => tokio::time::sleep(ms(20)).await,
             }

@@ -110,7 +110,7 @@ async fn lose_keys<R: Adapter>(guarded: bool, ttl: Duration) -> bool {
     let text = refused.to_string();
     assert!(
         text.contains(servers[1].address())
-            && text.contains("in quarantine: restarted ")
+            && text.contains("restart guard: restarted ")
             && text.contains(" s ago, no votes for "),
         "{text}"
     );

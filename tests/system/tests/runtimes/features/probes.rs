@@ -152,7 +152,7 @@ impl Probe<'_> {
                         .try_acquire(),
                 ) {
                     Ok(_) => return Ok("ignored"),
-                    Err(error) => assert!(error.to_string().contains("quarantine"), "{error}"),
+                    Err(error) => assert!(error.to_string().contains("restart guard"), "{error}"),
                 }
             }
             "verify, verify_with" => {
