@@ -39,11 +39,10 @@ pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
 
         refuse_queue(&mut store, &args.key, &before).await?;
 
-        let number = match args.to {
-            Some(number) => number,
-            None => largest_of_a_majority(&store, &before)?,
-        };
-        Ok(counters::raise_to(&mut store, &args.key, number).await)
+        match args.to {
+            Some(number) => Ok(counters::raise_to(&mut store, &args.key, number).await),
+            None => raise_to_largest(&mut store, &args.key, &before).await,
+        }
     })?;
 
     let text = if args.json {
@@ -68,6 +67,27 @@ pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
         note(&remedy);
     }
     Ok(Code::UNREACHABLE)
+}
+
+/// Raises all counters to the largest one, and returns what they are then.
+async fn raise_to_largest(
+    store: &mut Store,
+    key: &str,
+    before: &[NodeCounter],
+) -> Result<Vec<NodeCounter>, Failure> {
+    let largest = largest_of_a_majority(store, before)?;
+    let raised = counters::raise_to(store, key, largest).await;
+
+    // A node that could not be read may have replied to the raise. After a change of the nodes, it
+    // can be the only one that has the last token.
+    let was_any_unread = count_replies(before) < before.len();
+    let have_all_replied = count_replies(&raised) == raised.len();
+    if !was_any_unread || !have_all_replied {
+        return Ok(raised);
+    }
+
+    let largest = largest_of_a_majority(store, &raised)?;
+    Ok(counters::raise_to(store, key, largest).await)
 }
 
 /// Fails if `key` is the name of a queue, whose claims do not read a counter with that key. If such

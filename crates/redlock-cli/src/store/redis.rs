@@ -16,6 +16,8 @@ use crate::exit::Failure;
 #[derive(Clone)]
 pub(crate) struct RedisStore {
     pub(super) node: Node,
+    /// The runtime of the node. Each has a clock of its own, by which the node judges deadlines.
+    pub(super) runtime: Tokio,
     /// How long to wait for each reply.
     pub(super) timeout: Duration,
     /// The connection of the last read, if that succeeded.
@@ -27,8 +29,11 @@ pub(crate) struct RedisStore {
 
 impl RedisStore {
     pub(super) fn new(address: &Address, timeout: Duration) -> Result<Self, Failure> {
+        let runtime = Tokio::default();
+
         Ok(Self {
-            node: address.clone().into_node(&Tokio::default())?,
+            node: address.clone().into_node(&runtime)?,
+            runtime,
             timeout,
             connection: None,
             has_failed_info: false,

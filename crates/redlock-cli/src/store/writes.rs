@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use redlock_core::{Fault, Problem, Reply};
-use redlock_tokio::{Cause, Tokio};
+use redlock_tokio::Cause;
 use tokio::time::{Instant, sleep};
 
 use super::redis::RedisStore;
@@ -12,9 +12,13 @@ use super::replies;
 impl RedisStore {
     /// Raises a fencing counter that is smaller than `number` or missing, and returns its value.
     pub(crate) async fn raise_counter(&self, key: &str, number: u64) -> Result<Vec<u8>, Cause> {
-        let Self { node, timeout, .. } = self;
-        let runtime = Tokio::default();
-        let raise = async || node.raise_counter(&runtime, key, number, *timeout).await;
+        let Self {
+            node,
+            runtime,
+            timeout,
+            ..
+        } = self;
+        let raise = async || node.raise_counter(runtime, key, number, *timeout).await;
 
         match self.retry_in_failover(key, raise).await? {
             Reply::Text(counter) => Ok(counter.into()),
@@ -24,11 +28,15 @@ impl RedisStore {
 
     /// Deletes a key if it has this value, and returns whether it had.
     pub(super) async fn delete_durably(&self, key: &str, value: &[u8]) -> Result<bool, Cause> {
-        let Self { node, timeout, .. } = self;
-        let runtime = Tokio::default();
+        let Self {
+            node,
+            runtime,
+            timeout,
+            ..
+        } = self;
         let mut may_have_deleted = false;
         let delete = async || {
-            let result = node.delete_value(&runtime, key, value, *timeout).await;
+            let result = node.delete_value(runtime, key, value, *timeout).await;
             may_have_deleted |= matches!(result, Err(Fault::Unknown(_)));
             result
         };

@@ -1,10 +1,12 @@
 //! Tests of `redlock fence`.
 
-use redlock_tests::harness::{HANG_LIMIT, unique, unused_address};
+use redlock_tests::harness::{HANG_LIMIT, own_servers, unique, unused_address, wait_until};
 use redlock_tokio::claims::Claims;
 use redlock_tokio::{Config, Manager};
 
-use crate::support::{Finished, node_options, redlock, run_script, shared, unhurried};
+use crate::support::{
+    Finished, Running, node_options, redlock, run_script, shared, subcommand, unhurried, urls,
+};
 
 fn fence(urls: &[String], key: &str, options: &[&str]) -> Finished {
     let mut command = redlock();
@@ -46,6 +48,27 @@ fn tokens_by_the_clock_grow_after_the_counter_is_lost() {
         let tokens = [token(&[]), token(&["--fence-by-clock"])];
         assert!(1 < tokens[0] && tokens[0] < tokens[1], "{tokens:?}");
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn largest_counter_is_copied_from_a_node_that_replies_only_to_the_raise() {
+    let Some(nodes) = own_servers(3) else { return };
+    for (node, counter) in nodes.iter().zip(["9", "7", "5"]) {
+        node.set("fence", counter);
+    }
+
+    nodes[0].freeze();
+    let words = ["fence", "--key", "fence", "--raise", "--timeout", "5s"];
+    let mut raise = Running::start(&mut subcommand(&urls(&nodes), &words));
+    wait_until("the read has timed out", HANG_LIMIT, || {
+        assert!(raise.is_running(), "{:?}", raise.finish());
+        nodes[2].get("fence").as_deref() == Some("7")
+    });
+    nodes[0].thaw();
+
+    let raised = raise.finish();
+    assert_eq!((raised.code, counters(&raised)), (0, vec!["9"; 3]));
 }
 
 #[test]
