@@ -36,6 +36,11 @@ fn nodes(health: &Health) -> String {
         "For how long a node has been down.",
     );
     let mut reasons = header("node_down_info", "gauge", "Why a node is down.");
+    let mut reply_times = header(
+        "node_reply_seconds",
+        "gauge",
+        "How long a node takes to reply.",
+    );
     let mut primaries = header(
         "node_primary_info",
         "gauge",
@@ -65,6 +70,10 @@ fn nodes(health: &Health) -> String {
                 label("reason", &reason)
             );
         }
+        if let Some(time) = node.reply_time() {
+            let seconds = time.as_secs_f64();
+            reply_times += &format!("redlock_node_reply_seconds{{{name}}} {seconds}\n");
+        }
         if let Some(primary) = node.primary() {
             primaries += &format!(
                 "redlock_node_primary_info{{{name},{}}} 1\n",
@@ -72,7 +81,7 @@ fn nodes(health: &Health) -> String {
             );
         }
     }
-    [usable, states, outages, reasons, primaries].concat()
+    [usable, states, outages, reasons, reply_times, primaries].concat()
 }
 
 fn protections(health: &Health) -> String {

@@ -2,13 +2,14 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use redlock_core::{Cause, Error, Instant, printable};
 
 use crate::api::holder::HolderReader;
 use crate::api::manager::Manager;
 use crate::node::Node;
-use crate::request::{NodeState, Protections};
+use crate::request::{NodeState, Protections, ReplyTime};
 use crate::runtime::Runtime;
 
 impl<R: Runtime> Manager<R> {
@@ -52,6 +53,7 @@ impl<R: Runtime> Manager<R> {
         Some(NodeHealth {
             name: Arc::clone(node.name()),
             state,
+            reply_time: node.reply_time().map(ReplyTime::duration),
             primary,
             missing_sentinels: node.missing_sentinels(),
             protections: node.protections(),
@@ -158,6 +160,7 @@ impl fmt::Display for Health {
 pub struct NodeHealth {
     name: Arc<str>,
     state: NodeState,
+    reply_time: Option<Duration>,
     primary: Option<Arc<str>>,
     missing_sentinels: Option<Cause>,
     protections: Protections,
@@ -168,6 +171,7 @@ impl NodeHealth {
         Self {
             name: Arc::clone(node.name()),
             state: NodeState::Unused,
+            reply_time: None,
             primary: None,
             missing_sentinels: None,
             protections: Protections::default(),
@@ -184,6 +188,17 @@ impl NodeHealth {
     #[must_use]
     pub const fn state(&self) -> &NodeState {
         &self.state
+    }
+
+    /// Returns how long the node takes to reply, or `None` before its first reply. For a Redis
+    /// Cluster it is the time of the slowest shard in use.
+    ///
+    /// This is the quickest of its recent replies, so a short stall does not show. It falls with the
+    /// next quick reply, and rises once all replies have been slower for about a second. A node that
+    /// does not reply keeps its last time.
+    #[must_use]
+    pub const fn reply_time(&self) -> Option<Duration> {
+        self.reply_time
     }
 
     /// Returns which protections are in force against a restart, a failover and eviction, and why

@@ -31,7 +31,7 @@ use self::spec::{NodeInner, NodeSpec};
 use self::transport::Transport;
 use crate::redis::{Connection, Endpoint};
 use crate::request::{
-    KeyWatch, NodeState, OpenReleases, ReplySink, Request, RequestId, SendOptions,
+    KeyWatch, NodeState, OpenReleases, ReplySink, ReplyTime, Request, RequestId, SendOptions,
 };
 use crate::runtime::fork::{ProcessLocal, in_this_process};
 
@@ -239,6 +239,16 @@ impl Node {
             *cause = self.explain_timeout(None, cause.clone());
         }
         Some((state, primary))
+    }
+
+    /// Returns how long the node takes to reply, or `None` before its first reply.
+    pub(crate) fn reply_time(&self) -> Option<ReplyTime> {
+        self.peek_backend()?.reply_time()
+    }
+
+    /// Whether its server is down, or has been down several times without staying back.
+    pub(crate) fn is_unsteady(&self) -> bool {
+        self.peek_services().is_unsteady()
     }
 
     /// Returns why the node is down, if it is.

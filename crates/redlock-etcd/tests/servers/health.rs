@@ -35,6 +35,10 @@ async fn cluster_is_down_without_a_majority_of_its_members() {
         probe().await == NodeState::Connected
     })
     .await;
-    assert_eq!(warnings.outages_of(&name).last().unwrap(), "node is back");
+    eventually("the cluster has stayed back", async || {
+        probe().await;
+        warnings.outages_of(&name).last().unwrap() == "node is back"
+    })
+    .await;
     servers.thaw((leader + 1) % 3);
 }

@@ -19,6 +19,7 @@ mod pool_line;
 mod pool_processes;
 mod progress;
 mod replicas;
+mod sick_node;
 mod stale_writes;
 mod tickets;
 mod witness;

@@ -218,10 +218,64 @@ async fn outage_keeps_its_beginning_and_is_logged_once() {
     server.resume();
     manager.holder("a").await.unwrap();
     assert_eq!(state(&manager, 0), NodeState::Connected);
+    assert_eq!(warnings.outages_of(server.name()), ["node is down"]);
+
+    sleep(ms(10_000)).await;
+    assert_eq!(state(&manager, 0), NodeState::Connected);
     assert_eq!(
         warnings.outages_of(server.name()),
         ["node is down", "node is back"]
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn outages_are_logged_as_one_until_the_node_has_stayed_back() {
+    let (server, warnings) = (MemoryServer::new(Tokio::default()), Warnings::record());
+    let manager = Manager::single(&server, Config::default()).unwrap();
+    let fail_and_recover = async |steady_millis| {
+        for is_down in [true, false] {
+            server.refuse(is_down);
+            assert_eq!(manager.probe("a").await.unwrap().is_usable(), !is_down);
+        }
+        sleep(ms(steady_millis)).await;
+    };
+
+    for steady_millis in [200, 9_000, 9_000, 10_000] {
+        fail_and_recover(steady_millis).await;
+        assert_eq!(warnings.outages_of(server.name()), ["node is down"]);
+    }
+
+    fail_and_recover(0).await;
+    assert_eq!(
+        warnings.outages_of(server.name()),
+        ["node is down", "node is back", "node is down"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn reply_time_follows_a_node_that_becomes_slow() {
+    let server = MemoryServer::new(Tokio::default());
+    let manager = Manager::single(&server, Config::default()).unwrap();
+    let reply_time = || manager.health().nodes()[0].reply_time();
+    let read = async |count| {
+        for _ in 0..count {
+            manager.holder("a").await.unwrap();
+        }
+    };
+    assert_eq!(reply_time(), None);
+
+    read(1).await;
+    assert_eq!(reply_time(), Some(ms(0)));
+
+    server.set_reply_delay(ms(100));
+    read(1).await;
+    assert_eq!(reply_time(), Some(ms(0)));
+    read(15).await;
+    assert_eq!(reply_time(), Some(ms(100)));
+
+    server.set_reply_delay(ms(2));
+    read(1).await;
+    assert_eq!(reply_time(), Some(ms(2)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -21,7 +21,7 @@ use std::time::Duration;
 use std::{env, mem, thread};
 
 use redlock_tests::harness::{
-    HANG_LIMIT, Primary, own_servers, shared_primaries, unique, wait_until,
+    HANG_LIMIT, Primary, Relay, own_servers, shared_primaries, unique, wait_until,
 };
 use redlock_tokio::{Config, Error, Manager};
 use support::Program;
@@ -50,12 +50,35 @@ fn eight_old_and_eight_new_take_turns() {
     }
 }
 
+/// The old programs keep their line at the slow node, and the new ones form theirs at the next.
+#[test]
+#[ignore = "needs the released program: cargo xtask upgrade"]
+fn old_and_new_take_turns_beside_a_slow_node() {
+    let nodes = shared_primaries(3);
+    let relays = Vec::from_iter(nodes.iter().map(|node| Relay::start(node.address())));
+    let urls = Vec::from_iter(relays.iter().map(Relay::url));
+
+    // The slot of this tag is 3300, so the line is at the node whose name sorts first.
+    let resource = unique("{b}turns");
+    let line_node = relays.iter().min_by_key(|relay| relay.address()).unwrap();
+    line_node.delay_replies(Duration::from_millis(80));
+
+    contend(&nodes, &urls, 2, &[resource]);
+}
+
 /// Lets pairs of an old and a new program contend. With several resources, their commands can share a request.
 fn take_turns(nodes: &[Primary], pairs: usize, resources: usize) {
+    let urls = Vec::from_iter(nodes.iter().map(Primary::url));
     let resources: Vec<_> = (0..resources).map(|_| unique("turns")).collect();
+    contend(nodes, &urls, pairs, &resources);
+}
+
+/// Does that for programs that reach the nodes at these URLs.
+fn contend(nodes: &[Primary], urls: &[String], pairs: usize, resources: &[String]) {
+    await_uptime(nodes);
     let witness = Witness::new();
     let mut all: Vec<Program> = (0..pairs)
-        .flat_map(|_| <[_; 2]>::from(programs(nodes)))
+        .flat_map(|_| <[_; 2]>::from(programs_at(urls)))
         .collect();
     for (program, name) in all.iter_mut().zip(["old", "new"].iter().cycle()) {
         program.tell(&format!(
@@ -96,7 +119,7 @@ fn take_turns(nodes: &[Primary], pairs: usize, resources: usize) {
     }
     let report = witness.report();
     assert_eq!(report.fenced, nodes.len() == 1);
-    clean(nodes, &resources);
+    clean(nodes, resources);
 }
 
 #[test]
@@ -382,12 +405,15 @@ fn workers() -> (Program, Program) {
 
 /// The released program and the current one.
 fn programs(nodes: &[Primary]) -> (Program, Program) {
-    let released = env::var_os("REDLOCK_RELEASED_CONTENDER").expect("set by cargo xtask upgrade");
     await_uptime(nodes);
-    let urls: Vec<String> = nodes.iter().map(Primary::url).collect();
+    programs_at(&Vec::from_iter(nodes.iter().map(Primary::url)))
+}
+
+fn programs_at(urls: &[String]) -> (Program, Program) {
+    let released = env::var_os("REDLOCK_RELEASED_CONTENDER").expect("set by cargo xtask upgrade");
     (
-        Program::start(released, &urls),
-        Program::start(env!("CARGO_BIN_EXE_contender"), &urls),
+        Program::start(released, urls),
+        Program::start(env!("CARGO_BIN_EXE_contender"), urls),
     )
 }
 

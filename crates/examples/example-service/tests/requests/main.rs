@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use log::Log;
 use prometheus::Scrapes;
-use redlock_tests::harness::{HANG_LIMIT, own_servers, unused_address, wait_until};
+use redlock_tests::harness::{HANG_LIMIT, Relay, own_servers, unused_address, wait_until};
 use rustix::process::Signal;
 use service::{Service, key_of};
 
@@ -199,6 +199,30 @@ fn name_of_a_node_is_escaped_in_metrics() {
         service.metric(r#"redlock_node_state{node="unix:/no/such/a\"b\\c",state="down"}"#),
         1.0
     );
+}
+
+#[test]
+fn slow_node_shows_in_its_reply_time() {
+    let Some(nodes) = own_servers(3) else { return };
+    let relay = Relay::start(nodes[0].address());
+    let urls = [relay.url(), nodes[1].url(), nodes[2].url()];
+    let service = Service::start(&urls.join(","), &Log::new());
+
+    let series = format!("redlock_node_reply_seconds{{node=\"{}\"}}", relay.address());
+    wait_until("the node has replied", HANG_LIMIT, || {
+        service.request("GET /metrics").body.contains(&series)
+    });
+    prometheus::check_metrics(&service.request("GET /metrics").body);
+
+    relay.delay_replies(Duration::from_millis(150));
+    wait_until("the node is slow", HANG_LIMIT, || {
+        service.metric(&series) >= 0.15
+    });
+
+    relay.delay_replies(Duration::ZERO);
+    wait_until("the node is quick", HANG_LIMIT, || {
+        service.metric(&series) < 0.15
+    });
 }
 
 #[test]

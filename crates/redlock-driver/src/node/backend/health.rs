@@ -11,13 +11,13 @@ use std::time::Duration;
 use futures_util::future::select;
 use redlock_core::{Cause, CauseKind, Fault, Instant, Quarantine, Reply};
 
-use crate::request::{HealthEvent, HealthTracker, NodeState};
+use crate::request::{HealthEvent, HealthTracker, NodeState, ReplyTime};
 use crate::runtime::{AnyRuntime, Runtime as _, lock, timeout};
 
 /// Judges a node by the results of its requests.
 ///
 /// It has no timer. It notices a missing reply when a caller reaches its deadline or gives up, and
-/// when the state is read.
+/// when the state is read. It notices the end of an incident then too, and at each request.
 #[derive(Default)]
 pub(super) struct Observer {
     name: Arc<str>,
@@ -49,6 +49,7 @@ impl DueReplies {
 pub(super) struct Expected {
     observer: Arc<Observer>,
     runtime: AnyRuntime,
+    sent_at: Instant,
     /// `None` once it has a result.
     number: Option<u64>,
     /// It has too little time for a timeout to mean anything, as the last attempt of a wait may
@@ -73,6 +74,8 @@ impl Observer {
         deadline: Instant,
         reply_timeout: Duration,
     ) -> Option<Expected> {
+        self.end_incident_if_over(now);
+
         let due = deadline.max(now.saturating_add(reply_timeout));
         if due <= now {
             return None;
@@ -89,6 +92,7 @@ impl Observer {
         Some(Expected {
             observer: Arc::clone(self),
             runtime: runtime.clone(),
+            sent_at: now,
             number: Some(number),
             is_short,
         })
@@ -109,6 +113,11 @@ impl Observer {
 
             self.on_silence(silent_since?)
         });
+        self.end_incident_if_over(now);
+    }
+
+    pub(super) fn reply_time(&self) -> Option<ReplyTime> {
+        self.tracker.reply_time()
     }
 
     pub(super) fn state(&self, now: Instant, quarantine: Option<Quarantine>) -> NodeState {
@@ -138,6 +147,12 @@ impl Observer {
                 // latest.
                 _ => self.tracker.on_down(now.min(due), fault.cause().clone()),
             },
+        }
+    }
+
+    fn end_incident_if_over(&self, now: Instant) {
+        if let Some(event) = self.tracker.handle_timeout(now) {
+            event.log(&self.name);
         }
     }
 
@@ -198,6 +213,11 @@ impl Expected {
             return;
         };
         let now = self.runtime.now();
+
+        if result.is_ok() {
+            let took = now.saturating_since(self.sent_at);
+            self.observer.tracker.on_reply_time(now, took);
+        }
 
         self.observer.update(|requests| {
             // The request is gone if it has timed out, or a later one has a result.

@@ -38,7 +38,7 @@ use crate::redis::socket::AnyConnection;
 use crate::redis::{ClusterHealth, Endpoint, Split, SplitSearch};
 use crate::request::{
     HealthTracker, KeyWatch, LeftoverReleases, NodeSettings, NodeState, OpenReleases, Protections,
-    ReplySink, Request, RequestId, SendOptions,
+    ReplySink, ReplyTime, Request, RequestId, SendOptions,
 };
 use crate::runtime::AnyRuntime;
 
@@ -60,6 +60,8 @@ pub(super) trait Backend: Send + Sync {
 
     fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>);
 
+    fn reply_time(&self) -> Option<ReplyTime>;
+
     fn services(&self) -> &dyn Services;
 }
 
@@ -71,6 +73,10 @@ pub(super) trait Services: Send + Sync {
 
     fn protections(&self) -> Protections {
         Protections::default()
+    }
+
+    fn is_unsteady(&self) -> bool {
+        false
     }
 
     fn had_failover(&self, _: Duration) -> bool {

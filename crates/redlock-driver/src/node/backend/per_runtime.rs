@@ -19,7 +19,8 @@ use crate::redis::{
     reply_to,
 };
 use crate::request::{
-    KeyWatch, NodeState, OpenReleases, Protections, ReplySink, Request, RequestId, SendOptions,
+    KeyWatch, NodeState, OpenReleases, Protections, ReplySink, ReplyTime, Request, RequestId,
+    SendOptions,
 };
 use crate::runtime::{Runtime, RuntimeId, is_same, lock};
 
@@ -275,6 +276,13 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
         }
     }
 
+    fn reply_time(&self) -> Option<ReplyTime> {
+        match &self.first {
+            Managed::Primary(primary) => primary.health().reply_time(),
+            Managed::Cluster(cluster) => cluster.reply_time(),
+        }
+    }
+
     fn handle_timeout(&self) {
         let (_, connection) = self.instance();
         either!(connection, it => it.handle_timeout());
@@ -302,6 +310,14 @@ impl<R: Runtime, C: Connect> Services for PerRuntime<R, C> {
         match &self.first {
             Managed::Primary(primary) => primary.health().protections(),
             Managed::Cluster(cluster) => cluster.protections(),
+        }
+    }
+
+    fn is_unsteady(&self) -> bool {
+        match &self.first {
+            Managed::Primary(primary) => primary.health().is_unsteady(),
+            // The failure of one shard says nothing about the others.
+            Managed::Cluster(_) => false,
         }
     }
 

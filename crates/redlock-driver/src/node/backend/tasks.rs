@@ -13,7 +13,7 @@ use redlock_core::{CommandId, Fault, Instant, Problem, Quarantine, Reply};
 use super::health::Observer;
 use super::{Backend, BackendOptions, ReplyFuture, Services};
 use crate::request::{
-    LeftoverReleases, NodeState, ReplySink, Request, RequestId, Role, SendOptions,
+    LeftoverReleases, NodeState, ReplySink, ReplyTime, Request, RequestId, Role, SendOptions,
 };
 use crate::runtime::{AnyRuntime, Runtime, fork, lock};
 
@@ -184,6 +184,10 @@ impl Backend for RequestTasks {
 
     fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>) {
         (self.observer.state(now, self.target.quarantine()), None)
+    }
+
+    fn reply_time(&self) -> Option<ReplyTime> {
+        self.observer.reply_time()
     }
 
     fn handle_timeout(&self) {

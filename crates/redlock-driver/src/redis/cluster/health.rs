@@ -8,7 +8,7 @@ use redlock_core::{Instant, Party};
 
 use super::members::Members;
 use super::shards::ShardAddress;
-use crate::request::{HealthTracker, NodeState, Protections};
+use crate::request::{HealthTracker, NodeState, Protections, ReplyTime};
 use crate::runtime::lock;
 
 /// The tracker of each primary that has had a request. No other lock is taken under its lock.
@@ -68,6 +68,13 @@ impl ClusterHealth {
         known.reduce(|a, b| a.or_worse(&b)).unwrap_or_default()
     }
 
+    /// Returns the reply time of the slowest primary that has replied.
+    pub(super) fn reply_time(&self, members: &Members) -> Option<ReplyTime> {
+        let shards = self.current(members).into_iter();
+        let known = shards.filter_map(|(_, tracker)| tracker.reply_time());
+        known.max_by_key(|time| time.duration())
+    }
+
     /// Returns the primaries that have slots and are down.
     pub(super) fn down(&self, members: &Members) -> impl Iterator<Item = ShardAddress> {
         self.current(members)
@@ -82,7 +89,7 @@ impl ClusterHealth {
         let event = tracker.and_then(|tracker| match primary {
             Some(_) => tracker.on_replaced(now),
             // Without a primary, the outage was that no member has sent a map.
-            None => tracker.on_connected(now),
+            None => tracker.on_finished(now),
         });
         if let Some(event) = event {
             event.log(&primary.clone().unwrap_or_else(|| members.name()));

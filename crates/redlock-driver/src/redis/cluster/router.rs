@@ -19,7 +19,7 @@ use crate::redis::slot_rules::{Redirect, hash_slot};
 use crate::redis::socket::Connect;
 use crate::redis::tasks::{ManagedConnection, ManagedOptions, Router};
 use crate::request::{
-    KeyWatch, NodeState, OpenReleases, Protections, ReplySink, Request, RequestId, Role,
+    KeyWatch, NodeState, OpenReleases, Protections, ReplySink, ReplyTime, Request, RequestId, Role,
     SendOptions,
 };
 use crate::runtime::lock;
@@ -109,6 +109,10 @@ impl<R: Connect> ClusterConnection<R> {
 
     pub(crate) fn state(&self, now: Instant) -> NodeState {
         self.health.state(now, &self.members)
+    }
+
+    pub(crate) fn reply_time(&self) -> Option<ReplyTime> {
+        self.health.reply_time(&self.members)
     }
 
     pub(crate) fn protections(&self) -> Protections {

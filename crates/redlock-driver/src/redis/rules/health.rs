@@ -8,7 +8,7 @@ use std::sync::Arc;
 use redlock_core::{Cause, Instant, Reply};
 
 use super::outbox::{Outbox, Output};
-use crate::request::{CauseClass, HealthEvent, HealthTracker, LoggedFailures};
+use crate::request::{HealthEvent, HealthTracker, Incident};
 
 /// What a node knows of the health of its server. Each event of the tracker becomes an output.
 pub(crate) struct HealthReporter {
@@ -16,8 +16,10 @@ pub(crate) struct HealthReporter {
     /// The earliest timeout of the requests since the last reply. Their own timeouts do not serve
     /// for that: they begin again on a new connection, and so end after their callers have failed.
     reply_due: Option<Instant>,
-    /// The stalls of connections since the last reply that came in time.
-    stalls: LoggedFailures,
+    /// When the tracker's incident ends, if this node has seen the end of its last outage.
+    incident_ends_at: Option<Instant>,
+    /// The latest stalls of connections. They need not take the node down.
+    stalls: Option<Incident>,
 }
 
 impl HealthReporter {
@@ -25,7 +27,8 @@ impl HealthReporter {
         Self {
             tracker,
             reply_due: None,
-            stalls: LoggedFailures::default(),
+            incident_ends_at: None,
+            stalls: None,
         }
     }
 
@@ -53,6 +56,10 @@ impl HealthReporter {
         self.reply_due
     }
 
+    pub(crate) const fn incident_ends_at(&self) -> Option<Instant> {
+        self.incident_ends_at
+    }
+
     /// Takes out the time at which a reply was due, if that has passed.
     pub(crate) fn take_overdue(&mut self, now: Instant) -> Option<Instant> {
         self.reply_due.take_if(|due| now >= *due)
@@ -60,25 +67,46 @@ impl HealthReporter {
 
     #[inline]
     pub(crate) fn report_reply<S>(&mut self, now: Instant, reply: &Reply, out: &mut Outbox<S>) {
-        self.stalls.clear();
+        if let Some(stalls) = &mut self.stalls {
+            stalls.on_recovery(now);
+        }
 
         if let Some(event) = self.tracker.on_reply(now, reply) {
-            out.push(Output::Health(event));
+            self.report(event, out);
         }
     }
 
+    /// Reports the node as back if it has stayed back for long enough.
+    pub(crate) fn report_end_of_incident<S>(&mut self, now: Instant, out: &mut Outbox<S>) {
+        let is_due = self.incident_ends_at.take_if(|end| now >= *end).is_some();
+        if is_due && let Some(event) = self.tracker.handle_timeout(now) {
+            self.report(event, out);
+        }
+    }
+
+    /// Ends the incident for whose end this node waits, and returns the event to log.
+    pub(crate) fn end_incident_early(&mut self) -> Option<HealthEvent> {
+        self.tracker
+            .end_incident_early(self.incident_ends_at.take()?)
+    }
+
     /// Reports that the connection of this generation has stalled.
-    pub(crate) fn report_stall<S>(&mut self, generation: u64, out: &mut Outbox<S>) {
-        let is_repetition = !self.stalls.insert(CauseClass::NoReply, ());
+    pub(crate) fn report_stall<S>(&mut self, now: Instant, generation: u64, out: &mut Outbox<S>) {
+        self.stalls.take_if(|stalls| stalls.is_over(now));
+        let is_repetition = self.stalls.is_some();
+
+        let stalls = self.stalls.get_or_insert_with(|| Incident::new(now));
+        stalls.on_failure();
+
         out.push(Output::Stalled {
             generation,
             is_repetition,
         });
     }
 
-    pub(crate) fn report_connected<S>(&self, now: Instant, out: &mut Outbox<S>) {
+    pub(crate) fn report_connected<S>(&mut self, now: Instant, out: &mut Outbox<S>) {
         if let Some(event) = self.tracker.on_connected(now) {
-            out.push(Output::Health(event));
+            self.report(event, out);
         }
     }
 
@@ -95,6 +123,15 @@ impl HealthReporter {
         out.push(Output::Health(
             event.unwrap_or(HealthEvent::StillDown(cause)),
         ));
+    }
+
+    fn report<S>(&mut self, event: HealthEvent, out: &mut Outbox<S>) {
+        // An idle node gets no reply that would end the incident, so it needs a timeout.
+        if let HealthEvent::Recovered(incident_ends_at) = event {
+            self.incident_ends_at = Some(incident_ends_at);
+            out.wake_at(incident_ends_at);
+        }
+        out.push(Output::Health(event));
     }
 }
 

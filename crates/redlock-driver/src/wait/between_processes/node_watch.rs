@@ -70,6 +70,11 @@ impl NodeWatch {
         )
     }
 
+    /// Returns whether the node has reported the key as free, or a change that is not read yet.
+    pub(super) const fn may_be_free(&self) -> bool {
+        matches!(self.status, KeyStatus::Free | KeyStatus::Unknown)
+    }
+
     pub(super) fn is_free(&self) -> bool {
         self.status == KeyStatus::Free
     }

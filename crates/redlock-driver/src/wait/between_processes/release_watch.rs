@@ -174,6 +174,30 @@ impl ReleaseWatch {
         Poll::Pending
     }
 
+    /// Watches the quick nodes in place of [`poll_line`](Self::poll_line), while others are slow.
+    ///
+    /// Is ready when the key may be free at a majority, or one of the nodes reports nothing. An
+    /// earlier attempt can overtake the release at some nodes, and would then need a slow one.
+    pub(super) fn poll_majority(&mut self, quick: &[NodeId], cx: &mut Context<'_>) -> Poll<()> {
+        let mut free = 0;
+        for &node in quick {
+            // Only the last report counts, so all are taken.
+            while self.poll_node(node, cx).is_ready() {}
+
+            let watch = self.watch_at(node);
+            if !watch.is_available() {
+                return Poll::Ready(());
+            }
+            free += usize::from(watch.may_be_free());
+        }
+
+        if free >= quorum(self.nodes.len()) {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
+    }
+
     /// Returns the key that is remembered of this node. After a fault, another node keeps the line.
     fn remembered_at(&self, node: NodeId) -> Option<KeyState> {
         let (read_at, key) = self.remembered?;

@@ -33,6 +33,8 @@ pub(crate) struct Waiter<R> {
     sleep: KeptSleep,
     /// The node of the line.
     line_node: Option<NodeId>,
+    /// The other nodes, if a minority was slow when the line last moved.
+    quick_majority: Option<Vec<NodeId>>,
     repeat: Option<RepeatedHint>,
     /// What the caller was told last.
     skip_until: Option<Instant>,
@@ -85,6 +87,7 @@ impl<R: Runtime> Waiter<R> {
             watch: ReleaseWatch::new(Arc::clone(lines.nodes()), Arc::clone(key), trigger),
             sleep: KeptSleep::default(),
             line_node: None,
+            quick_majority: None,
             repeat: None,
             skip_until: None,
             _counted: lines.add_waiter(),
@@ -221,6 +224,7 @@ impl<R: Runtime> Waiter<R> {
             };
 
             self.line_node = position.map(|position| position.node);
+            self.quick_majority = self.lines.quick_majority();
             self.machine.on_position(self.runtime.now(), position);
         }
 
@@ -249,7 +253,10 @@ impl<R: Runtime> Waiter<R> {
                 }
                 WaitStep::Sleep(end) => ready!(self.poll_backoff(end, cx)),
                 WaitStep::WatchLine(node) => {
-                    ready!(self.watch.poll_line(node, cx));
+                    ready!(match &self.quick_majority {
+                        Some(quick) => self.watch.poll_majority(quick, cx),
+                        None => self.watch.poll_line(node, cx),
+                    });
                     return Poll::Ready(self.all_nodes());
                 }
                 WaitStep::WatchRefusals => return self.poll_refusals(refused, cx),

@@ -1,19 +1,24 @@
 //! Puts a manager into the line of those that wait for a resource. One node keeps the line.
 
+mod node_rules;
 mod place;
 mod redis_place;
 
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::mem::DropGuard;
+use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
+use futures_channel::oneshot;
+use futures_util::future::{Either, join, join_all, select};
+use futures_util::{FutureExt as _, StreamExt as _};
 use redlock_core::{Cause, CauseKind, ErrorClass, Instant, NodeId};
 use tracing::debug;
 
+use self::node_rules::{NodeRanking, NodeSpeed};
 use self::place::PositionSender;
 pub(crate) use self::place::{GivenUp, Place, Position};
 use self::redis_place::ScriptPlace;
@@ -22,6 +27,7 @@ use crate::log_target;
 use crate::node::Node;
 use crate::redis::slot_rules::hash_slot;
 use crate::runtime::{Runtime, RuntimeId, fork, is_same, lock, timeout};
+use crate::wait::times::PLACE_RENEWAL_INTERVAL;
 
 /// Chooses the node for each place of a manager, and runs a task for it.
 pub(crate) struct Lines {
@@ -76,6 +82,14 @@ impl Lines {
     /// Returns the nodes of the manager, in its order.
     pub(in crate::wait) const fn nodes(&self) -> &Arc<[Node]> {
         &self.nodes
+    }
+
+    /// Returns the other nodes, if a minority is slow or unsteady.
+    pub(super) fn quick_majority(&self) -> Option<Vec<NodeId>> {
+        let nodes: Vec<_> = self.by_name.iter().collect();
+        let quick = rank(&nodes).quick_majority()?;
+
+        Some(quick.into_iter().map(|index| nodes[index].id).collect())
     }
 
     /// Joins the line for a key. If its node fails, the place moves to the end of the line at the
@@ -155,20 +169,26 @@ impl Lines {
         // The key chooses the first node, which spreads the lines over the nodes.
         let first = usize::from(hash_slot(key.as_bytes())) % self.by_name.len().max(1);
         let (before_first, from_first) = self.by_name.split_at(first);
+        let nodes: Vec<_> = from_first.iter().chain(before_first).collect();
 
-        for node in from_first.iter().chain(before_first) {
-            if positions.is_dropped() || node.is_avoided(runtime.now(), key) {
-                continue;
-            }
+        let began = runtime.now();
+        let can_choose = || !rank(&nodes).awaits_first_reply(runtime.now().saturating_since(began));
+        timeout::poll_until(runtime, can_choose).await;
 
-            let kept = node.keep_place(runtime, key, operation_timeout, positions);
-            if let Err(cause) = kept.await {
-                debug!(
-                    target: log_target::LINE, node = %node.node.name(), %cause,
-                    "waiting line unavailable"
-                );
-                node.avoid(runtime.now(), key, &cause);
-            }
+        for index in rank(&nodes).by_preference() {
+            let end = positions.end_of_extra_places();
+            let extra_places =
+                keep_extra_places(runtime, key, operation_timeout, &nodes, index, end);
+
+            let place = async {
+                let node = nodes[index];
+                node.keep_place(runtime, key, operation_timeout, positions)
+                    .await;
+                positions.end_extra_places();
+            };
+
+            // `join` polls in this order. So if the place ends at once, no extra place is taken.
+            join(place, extra_places).await;
         }
     }
 
@@ -202,6 +222,14 @@ impl Lines {
 }
 
 impl LineNode {
+    fn speed(&self) -> NodeSpeed {
+        match self.node.reply_time() {
+            _ if self.node.is_unsteady() => NodeSpeed::Unsteady,
+            Some(time) => NodeSpeed::Replies(time),
+            None => NodeSpeed::Unknown,
+        }
+    }
+
     fn is_avoided(&self, now: Instant, key: &Arc<str>) -> bool {
         let pauses = lock(&self.avoid_until);
         [
@@ -237,8 +265,30 @@ impl LineNode {
         }
     }
 
-    /// Keeps a place until it is dropped. Returns at once if the node has no lines.
+    /// Keeps a place until it is dropped or the node fails. Returns at once if the node is avoided.
     async fn keep_place<R: Runtime>(
+        &self,
+        runtime: &R,
+        key: &Arc<str>,
+        operation_timeout: Duration,
+        positions: &mut PositionSender,
+    ) {
+        if positions.is_dropped() || self.is_avoided(runtime.now(), key) {
+            return;
+        }
+
+        let kept = self.try_keep_place(runtime, key, operation_timeout, positions);
+        if let Err(cause) = kept.await {
+            debug!(
+                target: log_target::LINE, node = %self.node.name(), %cause,
+                "waiting line unavailable"
+            );
+            self.avoid(runtime.now(), key, &cause);
+        }
+    }
+
+    /// Keeps a place until it is dropped. Returns at once if the node has no lines.
+    async fn try_keep_place<R: Runtime>(
         &self,
         runtime: &R,
         key: &Arc<str>,
@@ -264,6 +314,51 @@ impl LineNode {
         }
         Ok(())
     }
+}
+
+fn rank(nodes: &[&LineNode]) -> NodeRanking {
+    NodeRanking::new(nodes.iter().map(|node| node.speed()).collect())
+}
+
+/// Keeps the extra places that go with a place at `nodes[index]`, until `end` resolves.
+async fn keep_extra_places<R: Runtime>(
+    runtime: &R,
+    key: &Arc<str>,
+    operation_timeout: Duration,
+    nodes: &[&LineNode],
+    index: usize,
+    end: oneshot::Receiver<()>,
+) {
+    let is_last_node = index + 1 == nodes.len();
+    if is_last_node {
+        return;
+    }
+
+    // A new manager learns only while it waits that it is far from the nodes.
+    let find_nodes = pin!(async {
+        loop {
+            let extra_nodes = rank(nodes).extra_nodes(index);
+            if !extra_nodes.is_empty() {
+                return extra_nodes;
+            }
+            timeout::sleep(runtime, PLACE_RENEWAL_INTERVAL).await;
+        }
+    });
+    let Either::Right((extra_nodes, end)) = select(end, find_nodes).await else {
+        return;
+    };
+
+    let (mut senders, places): (Vec<_>, Vec<_>) =
+        extra_nodes.iter().map(|_| place::channel()).unzip();
+    let drop_places = end.map(|_| drop(places));
+
+    let keep = extra_nodes
+        .iter()
+        .zip(&mut senders)
+        .map(|(&extra, positions)| {
+            nodes[extra].keep_place(runtime, key, operation_timeout, positions)
+        });
+    join(drop_places, join_all(keep)).await;
 }
 
 /// Returns how long a node gets no place after a failure.

@@ -39,12 +39,14 @@ pub(super) struct PositionSender {
 /// Resolves when the node has the request that gives up a place, or the place's task has ended.
 pub(crate) type GivenUp = oneshot::Receiver<()>;
 
-/// The reports that the caller has not taken yet.
+/// What both ends share: above all, the reports that the caller has not taken yet.
 #[derive(Default)]
 struct Latest {
     position: Mutex<Option<Position>>,
     is_free: AtomicBool,
     waker: AtomicWaker,
+    /// Is dropped with the place, so that the extra places end at the same moment.
+    keeps_extra_places: Mutex<Option<oneshot::Sender<()>>>,
 }
 
 pub(super) fn channel() -> (PositionSender, Place) {
@@ -69,6 +71,18 @@ impl PositionSender {
     pub(super) fn send_free(&self) {
         self.latest.is_free.store(true, Ordering::Release);
         self.latest.waker.wake();
+    }
+
+    /// Returns a future that resolves when the place is dropped, and after
+    /// [`end_extra_places`](Self::end_extra_places).
+    pub(super) fn end_of_extra_places(&self) -> oneshot::Receiver<()> {
+        let (sender, receiver) = oneshot::channel();
+        *lock(&self.latest.keeps_extra_places) = Some(sender);
+        receiver
+    }
+
+    pub(super) fn end_extra_places(&self) {
+        self.latest.end_extra_places();
     }
 
     pub(super) fn subscribe_to_given_up(&mut self) -> GivenUp {
@@ -99,6 +113,20 @@ impl Place {
     /// Whether a renewal of the place has found the resource free since the last call.
     pub(crate) fn take_free(&self) -> bool {
         self.latest.is_free.swap(false, Ordering::AcqRel)
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.latest.end_extra_places();
+    }
+}
+
+impl Latest {
+    fn end_extra_places(&self) {
+        // The drop wakes a task, which must not happen under the lock.
+        let sender = lock(&self.keeps_extra_places).take();
+        drop(sender);
     }
 }
 
