@@ -1,10 +1,10 @@
 //! Tests of `redlock check`.
 
 use redlock_tests::harness::{
-    Capabilities, HANG_LIMIT, SentinelDeployment, Server, may_own_servers, may_shift_clocks,
-    own_servers, report_not_run, unused_address, wait_until,
+    Capabilities, Cluster, HANG_LIMIT, Relay, SentinelDeployment, Server, may_own_servers,
+    may_shift_clocks, own_servers, report_not_run, unused_address, wait_until,
 };
-use redlock_tests::manual::{block, code_blocks};
+use redlock_tests::manual::{block, code_blocks, locker};
 use serde_json::Value;
 
 use crate::support::{Finished, node_options, redlock, unhurried, urls};
@@ -62,6 +62,75 @@ fn a_recent_start_of_a_sound_node_is_only_noted() {
         report["verdict"] == "sound" && report["findings"][0]["kind"] == "young",
         "{report}"
     );
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_node_is_named_in_a_note() {
+    if !may_own_servers() {
+        return;
+    }
+    let nodes = [durable(), durable(), durable()];
+    let relay = Relay::start(nodes[1].address());
+    relay.delay_replies(crate::support::ms(300));
+
+    let checked = check(&[nodes[0].url(), relay.url(), nodes[2].url()], &[]);
+
+    let note = format!("note: node {}: is slow: it replies in", relay.address());
+    checked.assert(0, &note);
+    assert_eq!(checked.stdout.matches("is slow").count(), 1, "{checked:?}");
+}
+
+/// Runs `redlock check` as the manual's user.
+fn check_as_locker(url: &str, options: &[&str]) -> Finished {
+    let url = url.replacen("://", "://locker@", 1);
+    let mut command = redlock();
+    command.args(["check", "--node", &url, "--key-prefix", "lock:"]);
+    command.args(unhurried(options)).args(options);
+    Finished::of(command.env("REDLOCK_PASSWORD", "secret"))
+}
+
+#[test]
+fn fencing_check_notes_that_it_cannot_read_appendfsync() {
+    if !may_own_servers() {
+        return;
+    }
+    let user = locker("secret", &["+client", "+role", "+time"]);
+    let server = Server::builder()
+        .direct()
+        .appendonly(true)
+        .config(&user)
+        .start();
+    server.config_set("appendfsync", "everysec");
+    let url = format!("redis://{}", server.address());
+
+    check_as_locker(&url, &["--fencing"]).assert(0, "is not checked for appendfsync");
+    let unasked = check_as_locker(&url, &[]).succeeded();
+    assert!(!unasked.contains("is not checked"), "{unasked}");
+
+    let mut grant = redis::cmd("ACL");
+    grant.arg(&["SETUSER", "locker", "+config|get"]);
+    grant.exec(&mut server.connection()).unwrap();
+    let read = check_as_locker(&url, &["--fencing"]);
+    read.assert(0, "appendfsync everysec");
+    assert!(!read.stdout.contains("is not checked"), "{read:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn check_of_a_cluster_notes_that_it_cannot_read_the_times_of_a_failover() {
+    if !may_own_servers() {
+        return;
+    }
+    let user = locker("secret", &["+client", "+role", "+cluster", "+time"]);
+    let cluster = Cluster::with_replicas_for("lock:", 1, |server| server.config(&user));
+
+    let checked = check_as_locker(&cluster.url(), &["--ttl", "2m"]);
+    checked.assert(0, "is not checked for cluster-node-timeout,");
+
+    let with_replicas = check_as_locker(&cluster.url(), &["--ttl", "2m", "--replicas", "1"]);
+    let both = "is not checked for repl-diskless-sync-delay and cluster-node-timeout";
+    assert!(with_replicas.stdout.contains(both), "{with_replicas:?}");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use redlock_core::{Cause, Party};
 
 use crate::redis::codec::{InfoFields, ListSource, RUN_ID, Replication, ServerState, UPTIME};
-use crate::request::{Hazard, OffReason, Protection, Protections};
+use crate::request::{Hazard, OffReason, Protection, Protections, ReplyTime};
 
 /// What is known of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +26,8 @@ pub struct NodeFacts {
     pub min_ttl: Duration,
     /// The protections after the trial lease, as in [`NodeHealth`](crate::NodeHealth).
     pub protections: Protections,
+    /// The reply time after the trial lease, as in [`NodeHealth`](crate::NodeHealth).
+    pub(super) reply_time: Option<ReplyTime>,
     /// The primaries of a cluster that have replied. `server` has the worst of their facts.
     pub(super) shards: Vec<(Arc<str>, ServerFacts)>,
     /// The `down-after-milliseconds` of its sentinels, if it has any.
@@ -81,6 +83,7 @@ impl NodeFacts {
             check,
             min_ttl,
             protections: Protections::default(),
+            reply_time: None,
             shards,
             down_after: None,
             replica_priorities: BTreeMap::new(),
@@ -132,6 +135,7 @@ impl NodeFacts {
             check: Ok(()),
             min_ttl: Duration::ZERO,
             protections: Protections::from_fn(|_| Protection::InForce),
+            reply_time: None,
             shards: Vec::new(),
             can_await_replicas: true,
             has_plain_url: false,
@@ -210,6 +214,8 @@ pub struct ServerFacts {
     pub(super) copy_delay: Option<Duration>,
     /// Its `cluster-node-timeout`, if it is a member of a cluster and says so.
     pub(super) node_timeout: Option<Duration>,
+    /// The names of the settings that apply to it, and that it has not told.
+    pub(super) unread_settings: Vec<&'static str>,
     /// Whether it is known to drop transactions when it loads its append-only file.
     pub(super) drops_transactions: bool,
 }
@@ -218,6 +224,11 @@ pub struct ServerFacts {
 const FIELDS: [&str; 3] = [RUN_ID, UPTIME, AOF_ENABLED];
 
 pub(super) const AOF_ENABLED: &str = "aof_enabled";
+
+/// The settings without which a rule cannot check what its caller has asked for.
+pub(super) const APPENDFSYNC: &str = "appendfsync";
+pub(super) const COPY_DELAY: &str = "repl-diskless-sync-delay";
+pub(super) const NODE_TIMEOUT: &str = "cluster-node-timeout";
 
 /// The role of a server in replication.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

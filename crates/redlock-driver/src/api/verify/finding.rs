@@ -255,6 +255,23 @@ pub enum FindingKind {
     /// The server has `repl-disable-tcp-nodelay yes`, so a replica can take 40 ms to confirm a write.
     #[non_exhaustive]
     DelayedReplication,
+    /// The node replies much more slowly than the majority. Leases wait for it only in a split
+    /// vote, or if other nodes fail.
+    #[non_exhaustive]
+    SlowNode {
+        /// Its [reply time](crate::NodeHealth::reply_time).
+        reply_time: Duration,
+        /// The time in which a majority of the nodes replies.
+        majority_time: Duration,
+    },
+    /// The server has not told settings that the check needs, as a rule because the user may not
+    /// run `CONFIG GET`. Fencing needs `appendfsync`, the ttl on a cluster with replicas needs
+    /// `cluster-node-timeout`, and `replicas` needs `repl-diskless-sync-delay`.
+    #[non_exhaustive]
+    UnreadSettings {
+        /// Their names.
+        settings: Vec<&'static str>,
+    },
 }
 
 impl FindingKind {
@@ -301,6 +318,8 @@ impl FindingKind {
             Self::HasEvicted { .. } => "has-evicted",
             Self::BacklogWithoutReplica => "backlog-without-replica",
             Self::DelayedReplication => "delayed-replication",
+            Self::SlowNode { .. } => "slow-node",
+            Self::UnreadSettings { .. } => "unread-settings",
         }
     }
 }

@@ -92,6 +92,7 @@ impl<R: Runtime> Manager<R> {
     /// - [protections](crate::Protections) that are off, or that the trial lease has not confirmed
     /// - a plain URL of a server that has replicas, or that sentinels monitor
     /// - clocks that differ
+    /// - nodes that reply much more slowly than the majority
     /// - servers that were started less than a ttl ago
     /// - connections that take longer than the operation timeout, with the time of each slow step:
     ///   the DNS look-up, the TCP and TLS handshakes, and the login
@@ -108,7 +109,7 @@ impl<R: Runtime> Manager<R> {
     ///
     /// The Redis user needs the permission for `INFO`. Without the permissions for `TIME`,
     /// `CONFIG GET`, `ACL DRYRUN`, `PUBSUB NUMSUB` and, on a cluster, `CLUSTER NODES`, fewer problems
-    /// are found.
+    /// are found. [`FindingKind::UnreadSettings`] names the settings that were needed.
     ///
     /// # Errors
     /// - [`Error::FencingUnsupported`] for `fencing_by_clock` on etcd.
@@ -165,6 +166,7 @@ impl<R: Runtime> Manager<R> {
                 facts.down_after = node.down_after();
                 facts.replica_priorities = node.replica_priorities().unwrap_or_default();
                 facts.protections = node.protections();
+                facts.reply_time = node.reply_time();
             }
 
             // The caller may have dropped its future.

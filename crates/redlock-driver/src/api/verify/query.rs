@@ -7,7 +7,7 @@ use futures_util::future::join;
 use redis::{Cmd, FromRedisValue, Value, from_redis_value};
 use redlock_core::{Cause, CauseKind, Problem, Reply};
 
-use super::facts::ServerFacts;
+use super::facts::{APPENDFSYNC, COPY_DELAY, NODE_TIMEOUT, ServerFacts};
 use crate::redis::codec::{self, Support, has_flag, own_replicas};
 use crate::redis::socket::Connection;
 use crate::runtime::Clock;
@@ -113,7 +113,7 @@ async fn read_clock(connection: &impl Connection, clock: &Clock, facts: &mut Ser
 /// Reads the settings of persistence and of active replication, all at the same time.
 async fn read_settings(connection: &impl Connection, facts: &mut ServerFacts) {
     let log = join(
-        setting(connection, "appendfsync"),
+        setting(connection, APPENDFSYNC),
         setting(connection, "no-appendfsync-on-rewrite"),
     );
     let others = join(
@@ -121,6 +121,10 @@ async fn read_settings(connection: &impl Connection, facts: &mut ServerFacts) {
         setting(connection, "active-replica"),
     );
     let ((appendfsync, on_rewrite), (save, active_replica)) = join(log, others).await;
+
+    if facts.appendonly && appendfsync.is_none() {
+        facts.unread_settings.push(APPENDFSYNC);
+    }
 
     facts.appendfsync = appendfsync;
     facts.no_appendfsync_on_rewrite = is_on(on_rewrite.as_deref());
@@ -134,13 +138,20 @@ async fn read_replication_settings(connection: &impl Connection, facts: &mut Ser
     let number = async |name| setting(connection, name).await?.parse().ok();
     let copy = join(
         setting(connection, "repl-diskless-sync"),
-        number("repl-diskless-sync-delay"),
+        number(COPY_DELAY),
     );
     let others = join(
-        number("cluster-node-timeout"),
+        number(NODE_TIMEOUT),
         setting(connection, "repl-disable-tcp-nodelay"),
     );
     let ((diskless, delay), (node_timeout, disables_nodelay)) = join(copy, others).await;
+
+    if delay.is_none() {
+        facts.unread_settings.push(COPY_DELAY);
+    }
+    if facts.shard && node_timeout.is_none() {
+        facts.unread_settings.push(NODE_TIMEOUT);
+    }
 
     facts.delays_replication = is_on(disables_nodelay.as_deref());
     if is_on(diskless.as_deref()) {

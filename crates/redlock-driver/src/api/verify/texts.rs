@@ -118,6 +118,13 @@ impl FindingKind {
             Self::SlowConnection { .. } => {
                 "speed up that step, or let the first call wait: with acquire_within, --wait, or a longer timeout"
             }
+            Self::SlowNode { .. } => {
+                "leases go on without it, but wait for it if other nodes fail. Unless it is meant to be far away, check \
+                 its load, disk and network"
+            }
+            Self::UnreadSettings { .. } => {
+                "check once as a user with the permission +config|get, or ask the server's owner"
+            }
             Self::CheckFailed { cause } if cause.problem() == Problem::OtherCluster => {
                 "remove the addresses of the other cluster from this node"
             }
@@ -305,6 +312,15 @@ impl fmt::Display for FindingKind {
                 write!(f, "was started {}s ago, less than the ttl of {ttl:?}", uptime.as_secs())
             }
             Self::SlowConnection { time, steps } => write!(f, "takes {} ms to connect ({steps})", time.as_millis()),
+            Self::SlowNode { reply_time, majority_time } => write!(
+                f,
+                "is slow: it replies in {} ms, and a majority within {} ms",
+                reply_time.as_millis(),
+                majority_time.as_micros().div_ceil(1_000)
+            ),
+            Self::UnreadSettings { settings } => {
+                write!(f, "is not checked for {}, which CONFIG GET does not show", settings.join(" and "))
+            }
             Self::CheckFailed { cause } => write!(f, "has a problem: {cause}"),
             Self::ShortTtl { ttl, min_ttl } => {
                 write!(f, "keeps keys for at least {min_ttl:?}, longer than the ttl of {ttl:?}")

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use redlock_core::{CauseKind, Config, Problem};
 
-use super::facts::{AOF_ENABLED, Eviction, NodeFacts, Role, ServerFacts};
+use super::facts::{AOF_ENABLED, APPENDFSYNC, COPY_DELAY, Eviction, NodeFacts, Role, ServerFacts};
 use super::finding::{Finding, FindingKind, Severity};
 use super::trial::Tried;
 use crate::redis::codec::{RUN_ID, UPTIME};
-use crate::request::{Hazard, OffReason, Protection};
+use crate::request::{Hazard, OffReason, Protection, QuorumTime};
 
 /// Returns all findings: of each node, of each server, and of the nodes together.
 ///
@@ -40,6 +40,7 @@ pub(super) fn check(
         let follows_replicas = config.follows_replicas() && node.can_await_replicas;
         check_server(name, server, config, follows_replicas, &mut findings);
         check_eviction(node, name, server, &mut findings);
+        check_unread_settings(name, server, config, fencing, &mut findings);
 
         let may_lose_keys = server.eviction() != Eviction::Never || !forgets(server).is_empty();
         if fencing && may_lose_keys {
@@ -64,6 +65,7 @@ pub(super) fn check(
         check_same_server(&servers, &mut findings);
         check_same_cluster(&servers, &mut findings);
         check_clocks(&servers, config, &mut findings);
+        check_reply_times(nodes, &mut findings);
         trials::shared_keys(nodes, tried, &mut findings);
     }
 
@@ -198,6 +200,27 @@ fn check_eviction(
     }
 }
 
+/// Reports the settings that the server has not told, if the caller has asked for what they decide.
+fn check_unread_settings(
+    name: &Arc<str>,
+    server: &ServerFacts,
+    config: &Config,
+    fencing: bool,
+    findings: &mut Vec<Finding>,
+) {
+    let mut settings = server.unread_settings.clone();
+    settings.retain(|&setting| match setting {
+        APPENDFSYNC => fencing,
+        COPY_DELAY => config.replicas() > 0,
+        _ => true,
+    });
+
+    if !settings.is_empty() {
+        let kind = FindingKind::UnreadSettings { settings };
+        findings.push(Finding::at(name, Severity::Warning, kind));
+    }
+}
+
 /// The cases in which a server loses locks that it has granted.
 fn forgets(server: &ServerFacts) -> Vec<FindingKind> {
     if !server.has(AOF_ENABLED) {
@@ -292,6 +315,25 @@ fn check_clocks(servers: &[NamedServer<'_>], config: &Config, findings: &mut Vec
             nodes: vec![Arc::clone(slow_name), Arc::clone(fast_name)],
             kind: FindingKind::ClocksDiffer { by, allowed },
         });
+    }
+}
+
+/// Reports the nodes that are much slower than the majority.
+fn check_reply_times(nodes: &[NodeFacts], findings: &mut Vec<Finding>) {
+    let Some(quorum_time) = QuorumTime::of(nodes.iter().map(|node| node.reply_time)) else {
+        return;
+    };
+
+    for node in nodes {
+        if let Some(time) = node.reply_time
+            && quorum_time.is_slow(time)
+        {
+            let kind = FindingKind::SlowNode {
+                reply_time: time.duration(),
+                majority_time: quorum_time.duration(),
+            };
+            findings.push(Finding::at(&node.name, Severity::Warning, kind));
+        }
     }
 }
 
