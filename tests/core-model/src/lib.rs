@@ -20,6 +20,7 @@ pub mod fencing;
 #[cfg(test)]
 mod inputs;
 mod next_actions;
+pub mod node_change;
 mod property;
 pub mod restart;
 mod setup;

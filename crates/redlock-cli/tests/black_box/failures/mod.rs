@@ -9,6 +9,7 @@ mod killed;
 mod limits;
 mod lost_lease;
 mod maintenance;
+mod node_changes;
 mod restart;
 mod scheduled_job;
 mod slow;
