@@ -60,7 +60,8 @@ fn extract(readme: &Path, out: &Path) -> Result<(), Box<dyn Error>> {
 
 /// Replaces each string that is a URL by the address of a server of the test.
 fn without_addresses(code: &str) -> String {
-    let urls = code.split('"').filter(|text| text.contains("://"));
+    let is_url = |text: &&str| text.contains("://") && *text != "://";
+    let urls = code.split('"').filter(is_url);
     urls.fold(code.to_owned(), |code, url| {
         code.replace(&format!("\"{url}\""), "crate::readmes::next_url()")
     })

@@ -15,6 +15,38 @@ mod locking {
     pub(super) const MAIN: super::Main = main;
 }
 
+mod from_the_environment {
+    use redlock_tokio::{Config, Manager};
+
+    use crate::guide::hello::capture as println;
+
+    include_examples!("guide/5-redlock-mode": 1 2);
+
+    /// A test cannot set a variable of its own process, so this is only compiled.
+    const _: super::Main = main;
+
+    #[tokio::test]
+    async fn program_takes_one_node_or_five() {
+        let Some(servers) = redlock_tests::harness::own_servers(5) else {
+            return;
+        };
+        let urls: Vec<_> = servers.iter().map(|server| server.url()).collect();
+
+        for count in [1, 5] {
+            let manager = manager_for(&urls[..count].join(",")).unwrap();
+            assert_eq!(manager.health().nodes().len(), count);
+
+            let lock = manager.lock(format!("lock:{count}"));
+            let lease = lock.acquire_within(super::HANG_LIMIT).await.unwrap();
+            drop(lease);
+            manager.close().await;
+        }
+
+        let sentinel = manager_for("redis+sentinel://a:26379,b:26379/main").unwrap();
+        assert_eq!(sentinel.health().nodes().len(), 1);
+    }
+}
+
 type Main = fn() -> anyhow::Result<()>;
 
 /// The ports that the chapter shows in place of those of the test's servers.

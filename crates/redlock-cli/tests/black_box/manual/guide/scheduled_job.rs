@@ -17,7 +17,8 @@ const PAGE: &str = include_str!("../../../../../../docs/recipes/scheduled-job.md
 /// The numbers of the crontabs.
 const AT_ONCE: usize = 0;
 const THREE_SERVERS: usize = 1;
-const WAITING: usize = 2;
+const CHECK: usize = 2;
+const WAITING: usize = 3;
 
 /// Returns a site with the job, and the requests that its monitor gets.
 fn site() -> Option<(Site, Receiver<()>)> {
@@ -48,7 +49,7 @@ fn site() -> Option<(Site, Receiver<()>)> {
 
 /// Returns a crontab as a script.
 fn crontab(number: usize) -> String {
-    let (variable, line) = blocks::<3>(PAGE, "crontab")[number]
+    let (variable, line) = blocks::<4>(PAGE, "crontab")[number]
         .split_once('\n')
         .unwrap();
     format!("export {variable}\n{}", line.splitn(6, ' ').last().unwrap())
@@ -78,6 +79,26 @@ fn one_machine_runs_the_job_on_three_servers() {
         machines.iter_mut().any(|machine| !machine.is_running())
     });
     assert_eq!(site.steps(), "report");
+}
+
+#[test]
+fn scheduled_check_prints_only_if_a_server_is_down() {
+    let (Some(site), Some(b), Some(c)) = (Site::start(), Site::start(), Site::start()) else {
+        return;
+    };
+    let script = crontab(CHECK)
+        .replace("redis-b:6379", b.server.address())
+        .replace("redis-c:6379", c.server.address());
+    let mail = || {
+        let finished = Running::start(&mut site.bare_shell(&script)).finish();
+        finished.stdout + &finished.stderr
+    };
+    assert_eq!(mail(), "");
+
+    c.server.kill();
+    let warning = format!("warning: node {}: cannot be used", c.server.address());
+    let mail = mail();
+    assert!(mail.contains(&warning), "{mail}");
 }
 
 #[test]
