@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock_tests::harness::Server;
+use redlock_tests::harness::{Relay, Server};
 use tokio::time::sleep;
 
 use super::{HOLD, allow_connections, connect, resource};
@@ -20,8 +20,12 @@ use crate::workers::running::Running;
 pub(crate) fn run(options: &Options) -> Result<(), Failure> {
     let mut head = Head::new(HEAD.to_owned());
 
-    for (nodes, clients) in ROWS {
-        let row = Row { nodes, clients };
+    for (nodes, clients, delay) in ROWS {
+        let row = Row {
+            nodes,
+            clients,
+            delay,
+        };
         if options.wants(Group::Waiting, &row.name()) {
             head.print();
             row.run()?;
@@ -34,6 +38,8 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
 struct Row {
     nodes: usize,
     clients: usize,
+    /// If set, all nodes are behind relays, and that of the waiting line replies so much later.
+    delay: Option<Duration>,
 }
 
 /// The leases a second, and the commands for each.
@@ -46,7 +52,13 @@ struct Cost {
 impl Row {
     fn name(self) -> String {
         let plural = if self.nodes == 1 { "" } else { "s" };
-        format!("{} node{plural}, {} clients", self.nodes, self.clients)
+        let name = format!("{} node{plural}, {} clients", self.nodes, self.clients);
+
+        match self.delay {
+            Some(Duration::ZERO) => format!("{name}, none slow"),
+            Some(delay) => format!("{name}, one {delay:?} slow"),
+            None => name,
+        }
     }
 
     /// Measures each subject, and prints one line.
@@ -54,11 +66,17 @@ impl Row {
         allow_connections(self.clients, self.nodes)?;
         let servers = servers(self.nodes)?;
 
+        let relays = self.start_relays(&servers);
+        let urls = match self.delay {
+            Some(_) => relays.iter().map(Relay::url).collect(),
+            None => urls(&servers),
+        };
+
         // The connections of a subject end with its runtime.
         let measure = |kind| {
             Threads::All
                 .runtime()?
-                .block_on(self.measure(kind, &servers))
+                .block_on(self.measure(kind, &servers, &urls))
         };
         let (ours, in_order) = measure(Kind::Redlock)?;
         let keys = keys_left(&servers);
@@ -78,9 +96,30 @@ impl Row {
         Ok(())
     }
 
+    /// Starts a relay for each server, if the row has a delay.
+    fn start_relays(self, servers: &[Server]) -> Vec<Relay> {
+        let Some(delay) = self.delay else {
+            return Vec::new();
+        };
+        let relays: Vec<_> = servers
+            .iter()
+            .map(|it| Relay::start(it.address()))
+            .collect();
+
+        if let Some(line_node) = relays.iter().min_by_key(|relay| relay.address()) {
+            line_node.delay_replies(delay);
+        }
+        relays
+    }
+
     /// Returns the cost once all clients wait, and the share of turns that were in order.
-    async fn measure(self, kind: Kind, servers: &[Server]) -> Result<(Cost, f64), Failure> {
-        let workers = connect(kind, &urls(servers), self.clients).await?;
+    async fn measure(
+        self,
+        kind: Kind,
+        servers: &[Server],
+        urls: &[String],
+    ) -> Result<(Cost, f64), Failure> {
+        let workers = connect(kind, urls, self.clients).await?;
         let clients = u32::try_from(self.clients)?;
         // Places are renewed, and order shows, only if clients wait for about a whole round.
         let round = if kind == Kind::Redlock {
@@ -88,7 +127,11 @@ impl Row {
         } else {
             Duration::ZERO
         };
-        let (start, warm_up, duration) = (now()?, WARM_UP + ARRIVAL * clients, DURATION.max(round));
+        let warm_up = match self.delay {
+            Some(_) => WARM_UP_WITH_RELAYS,
+            None => WARM_UP + ARRIVAL * clients,
+        };
+        let (start, duration) = (now()?, DURATION.max(round));
         let end = start + warm_up + duration + MARGIN;
         let mut running = Running::default();
         for (number, worker) in (0..).zip(&workers) {
@@ -123,11 +166,21 @@ fn keys_left(servers: &[Server]) -> usize {
 
 const HEAD: &str = "\
 waiting: leases/s (commands each)  |      redlock |    bare line |       rslock | ratio | in order | keys left";
-/// The nodes and the clients of each row.
-const ROWS: [(usize, usize); 5] = [(1, 8), (1, 64), (1, 1024), (5, 8), (5, 256)];
+/// The nodes, the clients and the delay of each row.
+const ROWS: [(usize, usize, Option<Duration>); 7] = [
+    (1, 8, None),
+    (1, 64, None),
+    (1, 1024, None),
+    (5, 8, None),
+    (5, 256, None),
+    (5, 8, Some(Duration::ZERO)),
+    (5, 8, Some(Duration::from_millis(80))),
+];
 /// The time between the first requests of two clients.
 const ARRIVAL: Duration = Duration::from_micros(500);
 const WARM_UP: Duration = Duration::from_millis(200);
+/// Clients need this long to connect to a slow node, and to learn its reply time.
+const WARM_UP_WITH_RELAYS: Duration = Duration::from_secs(2);
 const DURATION: Duration = Duration::from_secs(2);
 /// Commands are counted this long before the clients stop.
 const MARGIN: Duration = Duration::from_millis(50);

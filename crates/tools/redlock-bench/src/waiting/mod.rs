@@ -15,9 +15,10 @@ use crate::workers::contention_worker::Worker;
 /// How long a client holds each lease.
 const HOLD: Duration = Duration::from_millis(5);
 
-/// Returns the resource of a subject.
+/// Returns the resource of a subject. The slot of its tag is 3300, so on one, three or five nodes,
+/// redlock's line begins at the node whose name sorts first.
 fn resource(kind: Kind) -> String {
-    format!("waiting:{}", kind.name())
+    format!("waiting:{{b}}:{}", kind.name())
 }
 
 /// Connects clients, a few at a time.
