@@ -189,7 +189,14 @@ impl<R: Runtime> Claims<R> {
     ) -> Result<Option<Claim<R>>, Error> {
         let lease = loop {
             let unfinished = self.queue.unfinished();
-            match lock.try_acquire_within(limit).await {
+
+            // A caller with a limit tries again by itself, for as long as it has time.
+            let acquired = match limit {
+                Some(_) => lock.try_acquire_within(limit).await,
+                None => lock.try_acquire_through_failover().await,
+            };
+
+            match acquired {
                 Ok(lease) => break lease,
                 // To the lock, a claim that finds no item is a key that is taken.
                 Err(LeaseError::NotAcquired(failure)) if failure.is_taken() => {}

@@ -110,7 +110,7 @@ impl LeaseMachine {
 }
 
 impl Acquiring {
-    /// Gives the acquire back what a pause has taken for which it has waited `since` then.
+    /// Gives the acquire back the attempts and the time that it has lost in a pause `since` then.
     pub(super) fn resume(&mut self, now: Instant, since: Instant, operation_timeout: Duration) {
         if let Some(pause) = &mut self.node_pause {
             pause.last_met_at = now;

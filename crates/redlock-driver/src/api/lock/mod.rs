@@ -367,30 +367,26 @@ impl<R: Runtime> Lock<R> {
     }
 
     /// Does what [`try_acquire`](Self::try_acquire) does, but waits for replicas for `limit` at most.
-    /// Without a limit, a claim also waits while sentinels replace the primary. For `redlock-claims`,
-    /// and not part of the API.
+    /// For `redlock-claims`, and not part of the API.
     #[doc(hidden)]
     pub async fn try_acquire_within(&self, limit: Option<Duration>) -> Result<Lease<R>, Error> {
-        let call = Call {
-            limit,
-            logged: self.logged.as_ref(),
-            ..Call::default()
-        };
+        let call = pin!(self.acquire_once(limit));
+        self.end_call(self.cooperative(call).await)
+    }
 
-        // A caller with a limit tries again by itself, for as long as it has time.
-        let is_claim = self.acquirer.context().counters.is_of_claims;
-        let waits_for_failover = is_claim && limit.is_none() && self.acquirer.has_sentinels();
+    /// Does what [`try_acquire`](Self::try_acquire) does, and tries again while sentinels replace
+    /// the primary. For `redlock-claims`, and not part of the API.
+    #[doc(hidden)]
+    pub async fn try_acquire_through_failover(&self) -> Result<Lease<R>, Error> {
+        if !self.acquirer.has_sentinels() {
+            return self.try_acquire().await;
+        }
+
         let repeated = Repeated {
-            locks: if waits_for_failover {
-                slice::from_ref(self)
-            } else {
-                &[]
-            },
+            locks: slice::from_ref(self),
             stall_limit: Duration::ZERO,
         };
-
-        let make_try = |_| self.acquire_in(AcquireMode::Once, call);
-        let call = pin!(repeated.run(|error| error, |_| &[], make_try));
+        let call = pin!(repeated.run(|error| error, |_| &[], |_| self.acquire_once(None)));
         self.end_call(self.cooperative(call).await)
     }
 
@@ -638,6 +634,19 @@ impl<R: Runtime> Lock<R> {
         } else {
             lease
         })
+    }
+
+    /// Makes one attempt, which waits for replicas for `limit` at most.
+    fn acquire_once(
+        &self,
+        limit: Option<Duration>,
+    ) -> impl Future<Output = Result<Lease<R>, Error>> {
+        let call = Call {
+            limit,
+            logged: self.logged.as_ref(),
+            ..Call::default()
+        };
+        self.acquire_in(AcquireMode::Once, call)
     }
 
     async fn acquire_in(&self, mode: AcquireMode, call: Call<'_>) -> Result<Lease<R>, Error> {
