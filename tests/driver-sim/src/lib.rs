@@ -9,6 +9,7 @@ mod clients;
 mod cluster;
 mod coverage;
 mod defaults;
+mod exemptions;
 mod fleet;
 mod logs;
 mod overload;

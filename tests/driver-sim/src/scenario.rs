@@ -11,13 +11,16 @@ use crate::choices::{Choices, Millis, duration};
 use crate::clients::steady::Habit;
 use crate::coverage::{changed_settings, listed};
 use crate::defaults::faults::{FaultGroup, ServerFault};
-use crate::defaults::mixed::Cure;
+use crate::exemptions::Exemption;
+use crate::world::software::Software;
+
 use crate::world::follower::Follower;
 use crate::world::replica::REPLICATION_TIMEOUT;
 use crate::world::sentinel::SentinelAccess;
 use crate::world::slowness::Slowness;
 
-/// The key of the fencing counter, which all resources share. On a cluster they have its tag.
+/// The key of the fencing counter that resources share. The keys of all other counters begin with it.
+/// On a cluster the resources have its tag.
 pub(crate) const COUNTER: &str = "{a}counter";
 
 /// So many resources that the callers of `lock_any` share a search.
@@ -48,12 +51,12 @@ pub(crate) struct Scenario {
     pub(crate) follower: Option<Follower>,
     /// Replicas have `replica-read-only no`.
     pub(crate) has_writable_replicas: bool,
-    /// The servers undo this cure, to show that a check depends on it.
-    pub(crate) lacks: Option<Cure>,
     /// After this silence a primary drops a replica: its `repl-timeout`.
     pub(crate) replication_timeout: Millis,
     /// Otherwise the user may not send `INFO`.
     pub(crate) has_info: bool,
+    /// The servers with scripts. See [`software`](Self::software).
+    pub(crate) software: Software,
     /// Otherwise the servers refuse scripts, and have the commands of Valkey 9 that compare.
     pub(crate) has_scripts: bool,
     /// Servers report an expired key only when a command touches it, as they do among many keys.
@@ -73,6 +76,8 @@ pub(crate) struct Scenario {
     pub(crate) commands_per_fault: u64,
     pub(crate) focus: Option<Focus>,
     pub(crate) slowness: Slowness,
+    /// The reasons for which it lacks a fault or a setting that it has drawn.
+    pub(crate) withheld: Vec<Exemption>,
 }
 
 /// Faults that matter only if they hit one kind of command at a majority of the nodes. By chance that is too rare, so a
@@ -140,7 +145,7 @@ listed! {
         Freeze,
         /// It refuses connections, and comes back with its keys and without its scripts.
         Restart,
-        /// The same without its locks. Only with a restart guard.
+        /// The same without its locks. Only a long restart guard covers that beside other faults.
         RestartEmpty,
         /// It closes all connections.
         KillClients,
@@ -195,7 +200,7 @@ impl Scenario {
         features.retain(|feature| has_scripts || !needs_scripts.contains(feature));
         let restart_guard = choices.one_in(4).then_some(3 * ttl);
         let mut node_faults = choices.some_of(NodeFault::ALL.iter().copied());
-        node_faults.retain(|fault| *fault != NodeFault::RestartEmpty || restart_guard.is_some());
+
         let has_replicas = seed % 5 == 3;
         node_faults.retain(|fault| {
             has_replicas || !matches!(fault, NodeFault::ReplicaCut | NodeFault::Failover)
@@ -230,9 +235,10 @@ impl Scenario {
             has_second_replica: seed % 20 >= 10,
             follower: None,
             has_writable_replicas: false,
-            lacks: None,
+
             replication_timeout: REPLICATION_TIMEOUT,
             has_info: true,
+            software: Software::of_seed(seed),
             has_scripts,
             expires_lazily: seed.is_multiple_of(4),
             splits_bytes: choices.one_in(8),
@@ -249,7 +255,11 @@ impl Scenario {
             commands_per_fault: choices.one_of(&[5, 12, 40]),
             focus,
             slowness: Slowness::default(),
+            withheld: Vec::new(),
         };
+        if restart_guard.is_none() {
+            scenario.withhold_fault(NodeFault::RestartEmpty, Exemption::TwoFailures);
+        }
         if seed % 8 == 3 && scenario.has(Feature::LockAny) {
             scenario.resources = LARGE_POOL;
         }
@@ -271,8 +281,32 @@ impl Scenario {
         self.features.contains(&feature)
     }
 
+    /// Returns whether it leaves out a fault or a setting for this reason, and notes that.
+    pub(crate) fn withholds(&mut self, exemption: Exemption) -> bool {
+        if exemption.is_on() {
+            self.withheld.push(exemption);
+        }
+        exemption.is_on()
+    }
+
+    /// Removes a fault for this reason, if it has that.
+    pub(crate) fn withhold_fault(&mut self, fault: NodeFault, exemption: Exemption) {
+        if self.node_faults.contains(&fault) && self.withholds(exemption) {
+            self.node_faults.retain(|it| *it != fault);
+        }
+    }
+
     pub(crate) const fn has_default_settings(&self) -> bool {
         self.fault_group.is_some()
+    }
+
+    /// Returns the program that the servers are.
+    pub(crate) const fn software(&self) -> Software {
+        if self.has_scripts {
+            self.software
+        } else {
+            Software::Valkey9
+        }
     }
 
     /// Returns whether the restore of another resource may raise the fencing counter.
@@ -424,7 +458,7 @@ impl fmt::Display for Scenario {
             let (follower, writable) = (self.follower, self.has_writable_replicas);
             writeln!(f, "follower: {follower:?}, writable replicas: {writable}")?;
         }
-        writeln!(f, "{:?}", self.slowness)?;
+        writeln!(f, "{:?}, {:?}", self.software(), self.slowness)?;
         for (
             number,
             Client {

@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Write as _;
 
+use crate::checks::tally::Tally;
 use crate::coverage::{Coverage, Situation, methods, settings};
 use crate::defaults::{self, Deployment, Workload};
+use crate::exemptions::{Exemption, tests};
 use crate::run::run;
 use crate::scenario::{CommandFault, Feature, NodeFault};
 use crate::world::digest::Digest;
 use crate::world::protocol::Script;
+use crate::world::software::Software;
 use crate::world::state::Report;
 
 const DEFAULT_SEEDS: u64 = 800;
@@ -20,14 +23,15 @@ const LONG_FACTOR: u64 = 25;
 fn seeds_pass_all_checks_and_use_all_features() {
     // Queues have seeds of their own.
     run_seeds(
-        "calls",
+        tests::CALLS,
         run,
         DEFAULT_SEEDS,
         expected().filter(|name| *name != Script::Queue.name()),
     );
 }
 
-/// Fails if a seed has a violation, or if none uses something that is `expected`.
+/// Fails if a seed has a violation, or if none uses something that is `expected`. With the seeds of
+/// a long run, it also fails if none uses an exemption that the table lists for this `kind`.
 ///
 /// With `REDLOCK_DIGESTS`, it writes the digest of each seed to a file with the name `kind`.
 pub(crate) fn run_seeds(
@@ -45,6 +49,7 @@ pub(crate) fn run_seeds(
     let first = variable("REDLOCK_FIRST_SEED").unwrap_or(0);
     println!("{seeds} seeds from REDLOCK_FIRST_SEED={first} on");
     let mut coverage = Coverage::default();
+    let mut tally = Tally::default();
     let mut violations = BTreeMap::<_, Vec<_>>::new();
     let mut digests = Digest::folder().map(|folder| {
         fs::create_dir_all(&folder).unwrap();
@@ -58,6 +63,7 @@ pub(crate) fn run_seeds(
         }
 
         coverage.add(report.coverage);
+        tally.add(report.tally);
         if let Some((check, message)) = report.violation {
             violations
                 .entry(check)
@@ -65,6 +71,7 @@ pub(crate) fn run_seeds(
                 .push(format!("seed {seed} {message}"));
         }
     }
+    print!("{tally}");
     for (check, found) in &violations {
         println!("{check}: {} of {seeds} seeds", found.len());
         found
@@ -93,6 +100,19 @@ pub(crate) fn run_seeds(
         unused.is_empty(),
         "none of {seeds} seeds has used {unused:?}"
     );
+
+    if seeds >= LONG_FACTOR * default {
+        require_used_exemptions(kind, &tally);
+    }
+}
+
+/// Fails unless the runs of a test have used each exemption that the table lists for it.
+pub(crate) fn require_used_exemptions(kind: &str, tally: &Tally) {
+    let listed = Exemption::ALL
+        .iter()
+        .filter(|it| it.test() == Some(kind) && it.is_on());
+    let unused: Vec<_> = listed.filter(|it| !tally.has_used(**it)).collect();
+    assert!(unused.is_empty(), "no seed needs {unused:?}: delete them");
 }
 
 #[test]
@@ -132,6 +152,8 @@ fn expected() -> impl Iterator<Item = &'static str> {
                 .filter(|script| **script != Script::Nothing)
                 .map(|script| script.name()),
         )
+        // All but the first count when a user with scripts releases by their own command.
+        .chain(Software::ALL[1..].iter().map(|it| it.name()))
         .chain(NodeFault::ALL.iter().map(|fault| fault.name()))
         .chain(defaults::expected(Deployment::Plain, Workload::Locks))
         .chain(CommandFault::ALL.iter().map(|fault| fault.name()))

@@ -3,6 +3,7 @@
 use redlock_core::Error;
 
 use super::call::{Call, LockKind, Mode, overlap};
+use crate::exemptions::Exemption;
 use crate::world::history::Role;
 use crate::world::state::State;
 
@@ -14,11 +15,10 @@ impl State {
             return;
         };
         let client = call.client;
-        let is_disturbed =
-            self.disturbed_nodes(client, call.begun) > 0 || self.closed_at[client].is_some();
+        let is_closed = self.closed_at[client].is_some();
         // With pauses, `Locks` waits as `acquire_within` does.
         let waits = call.kind == LockKind::Locks && call.config.attempts().get() > 1;
-        if is_disturbed || waits || call.ticket.is_some() || !failure.is_taken() {
+        if is_closed || waits || call.ticket.is_some() || !failure.is_taken() {
             return;
         }
         let in_the_way = self.acquires_of(call).flat_map(|command| &command.found);
@@ -37,6 +37,10 @@ impl State {
             });
         let message =
             format_args!("no lease has a majority, and client {client} is told: {failure}");
-        self.require("split-vote", has_winner, message);
+        let outage = (
+            Exemption::Outage,
+            self.disturbed_nodes(client, call.begun) > 0,
+        );
+        self.require_unless("split-vote", has_winner, &[outage], message);
     }
 }

@@ -2,9 +2,12 @@
 
 pub(crate) mod call;
 mod contention;
+pub(crate) mod delays;
 mod hand_over;
 mod holders;
 mod progress;
 mod safety;
+pub(crate) mod tally;
 mod truth;
+pub(crate) mod verdict;
 pub(crate) mod waits;

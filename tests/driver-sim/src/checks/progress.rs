@@ -3,43 +3,43 @@
 use redlock_core::Token;
 
 use super::call::{Call, LockKind, Mode};
+use super::verdict::Bound;
 use crate::choices::{Millis, millis};
+use crate::exemptions::Exemption;
 use crate::scenario::Feature;
 use crate::world::history::{Role, Short};
 use crate::world::sentinel::SENTINELS;
 use crate::world::state::State;
 
 /// A write that waits for a replica fails after its primary has been silent for this long.
-const LONGEST_SILENCE: Millis = 2_000;
+pub(super) const LONGEST_SILENCE: Millis = 2_000;
 
 /// The time between two tries of the first call that waits in a pause.
 const POLL_INTERVAL: Millis = 50;
 
-impl State {
-    /// Returns the time since `begun`, or since the end of a later guard or dial.
-    pub(crate) fn undelayed_since(&self, begun: Millis) -> Millis {
-        self.now.saturating_sub(begun.max(self.delayed_until))
-    }
+/// A timer fires at the next whole millisecond, and one call waits for several in a row.
+const TIMER_ROUNDING: Millis = 8;
 
+impl State {
+    /// Checks a call that has just ended.
     pub(crate) fn check_duration(
         &mut self,
         client: usize,
         what: &str,
         begun: Millis,
-        bound: Millis,
+        bound: impl Into<Bound>,
     ) {
-        // If the server fails in its guard, one call times out before those behind it begin.
-        let first_call = if self.has_failed_in_guard(client, begun) {
-            POLL_INTERVAL + self.scenario.timeout
-        } else {
-            0
-        };
+        let mut bound = bound.into();
+        self.delays[client].widen(&mut bound, begun);
 
-        // A timer fires at the next whole millisecond, and one call waits for several in a row.
-        let is_in_time = self.undelayed_since(begun) <= first_call + bound + 8;
-        let message =
-            format_args!("the {what} of client {client} began at {begun}, and may take {bound} ms");
-        self.require("deadline", is_in_time, message);
+        // If the server fails in its guard, one call times out before those behind it begin.
+        if self.has_failed_in_guard(client, begun) {
+            bound.allow(Exemption::Guard, POLL_INTERVAL + self.scenario.timeout);
+        }
+
+        let took = (self.now - begun).saturating_sub(TIMER_ROUNDING);
+        let message = format_args!("the {what} of client {client} began at {begun}");
+        self.require_within("deadline", took, &bound, message);
     }
 
     /// Checks a write that has just ended, and that has no limit of its caller. It waits for a late
@@ -49,17 +49,18 @@ impl State {
         client: usize,
         what: &str,
         begun: Millis,
-        bound: Millis,
+        bound: impl Into<Bound>,
     ) {
-        let mut wait = self
-            .unconfirmed_until
-            .saturating_sub(begun.max(self.delayed_until));
+        let (mut bound, delays) = (bound.into(), &self.delays[client]);
+        let wait = delays
+            .unconfirmed_until()
+            .saturating_sub(begun.max(delays.until()));
+        bound.allow(Exemption::LateReplica, wait);
 
-        let may_have_waited = begun < self.unconfirmed_until;
-        if may_have_waited && self.disturbed_nodes(client, begun) > 0 {
-            wait += LONGEST_SILENCE;
+        if self.has_late_replica(client, begun) && self.disturbed_nodes(client, begun) > 0 {
+            bound.allow(Exemption::LateReplica, LONGEST_SILENCE);
         }
-        self.check_duration(client, what, begun, wait + bound);
+        self.check_duration(client, what, begun, bound);
     }
 
     /// Checks a `close` that has just ended. It goes on while replies come, which it looks for ten times in a timeout.
@@ -73,31 +74,26 @@ impl State {
         let since = last_reply
             .filter(|at| *at >= begun)
             .map_or(0, |at| at - begun + timeout / 10);
-        let bound = self.with_wait_for_leader(client, begun, since + timeout);
+        let mut bound = Bound::new(since + timeout);
+        self.allow_wait_for_leader(client, begun, &mut bound);
         self.check_duration(client, "close", begun, bound);
     }
 
-    /// Returns the limit of a call that usually ends within `bound`. If the primary fails while a
-    /// sentinel is missing, the call begins again for 3 s, as in a failover that this one leads.
-    /// If the confirmation of the replicas is lost too, it does so for 30 s.
-    pub(crate) fn with_wait_for_leader(
-        &self,
-        client: usize,
-        begun: Millis,
-        bound: Millis,
-    ) -> Millis {
+    /// Widens the bound of a call if the primary fails while a sentinel is missing. The call then
+    /// begins again for 3 s, as in a failover that this one leads. If the confirmation of the
+    /// replicas is lost too, it does so for 30 s.
+    pub(crate) fn allow_wait_for_leader(&self, client: usize, begun: Millis, bound: &mut Bound) {
         if self.scenario.sentinels.is_none() {
-            return bound;
+            return;
         }
 
         let has_fault = |server: usize| self.faulty_until[client][server] > begun;
         if has_fault(0) && SENTINELS.into_iter().any(has_fault) {
             let mut links = self.links.iter().filter(|link| link.client == client);
             let lacks_confirmation = links.any(|link| link.wait_lost_at >= Some(begun));
+
             let repeats_for = if lacks_confirmation { 30_000 } else { 3_000 };
-            bound + repeats_for + bound
-        } else {
-            bound
+            bound.allow(Exemption::MissingSentinel, repeats_for + bound.total());
         }
     }
 
@@ -134,12 +130,12 @@ impl State {
             _ => 1,
         };
         let more = more + split_votes * 6 * attempt;
-        let mut bound = more + acquire_bound(call, attempt);
+        let mut bound = Bound::new(more + acquire_bound(call, attempt));
         if self.may_lack_room(call.client, call.begun) {
-            bound += attempt;
+            bound.allow(Exemption::FullWindow, attempt);
         }
         if matches!(call.mode, Mode::Acquire | Mode::Run) {
-            bound = self.with_wait_for_leader(call.client, call.begun, bound);
+            self.allow_wait_for_leader(call.client, call.begun, &mut bound);
         }
         if matches!(call.mode, Mode::AcquireWithin(_)) {
             self.check_duration(call.client, "acquire", call.begun, bound);
@@ -156,24 +152,17 @@ impl State {
         {
             return;
         }
-        let acquires = || {
-            self.history
-                .commands_of(token)
-                .filter(|command| command.role == Role::Acquire)
-        };
-        let sent_at = acquires()
-            .map(|command| command.written_at)
-            .min()
-            .unwrap_or(0);
-        let unused = (0..self.scenario.nodes).find(|node| {
-            !self.is_disturbed(client, *node, sent_at)
-                && acquires().all(|command| command.node != *node)
-        });
-        let message = format_args!(
-            "node {unused:?} works, and has not got the acquire of {}",
-            Short(token)
-        );
-        self.require("unused-node", unused.is_none(), message);
+        let commands = self.history.commands_of(token);
+        let acquires = commands.filter(|command| command.role == Role::Acquire);
+        let acquires: Vec<_> = acquires.map(|it| (it.node, it.written_at)).collect();
+        let sent_at = acquires.iter().map(|(_, at)| *at).min().unwrap_or(0);
+
+        for node in 0..self.scenario.nodes {
+            let is_used = acquires.iter().any(|(used, _)| *used == node);
+            let outage = (Exemption::Outage, self.is_disturbed(client, node, sent_at));
+            let message = format_args!("node {node} has not got the acquire of {}", Short(token));
+            self.require_unless("unused-node", is_used, &[outage], message);
+        }
     }
 }
 

@@ -5,12 +5,25 @@ use std::sync::Arc;
 use redlock_core::{FencingToken, MemoryNode, Token};
 
 use super::call::Call;
+use super::progress::LONGEST_SILENCE;
 use crate::choices::{Millis, millis};
 use crate::coverage::Situation;
+use crate::exemptions::Exemption;
 use crate::scenario::COUNTER;
 use crate::world::address::PAUSE;
 use crate::world::history::{Executed, LeaseRecord, Role, Short};
 use crate::world::state::State;
+
+/// How well a node, or a majority of them, keeps a key. The best comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Kept {
+    /// It survives the promotion of the replicas.
+    Everywhere,
+    ExceptAtLateReplicas,
+    /// A server has had it, and has lost its keys since.
+    ExceptWhereLost,
+    No,
+}
 
 impl State {
     /// Records a lease that a caller got, and compares it with those before.
@@ -24,10 +37,7 @@ impl State {
         let name = Short(token);
         for resource in resources {
             let last = self.history.holders.insert(Arc::clone(resource), token);
-            if let Some(other) = last.filter(|last| self.is_held(&self.history.leases[last])) {
-                let message = format_args!("{name} and {} both hold {resource}", Short(other));
-                self.require("exclusion", false, message);
-            }
+            self.check_exclusion(token, resource, last);
         }
         self.require(
             "fencing",
@@ -35,11 +45,12 @@ impl State {
             format_args!("{name} has {fencing:?}"),
         );
         if let Some(number) = fencing.map(FencingToken::get) {
+            let counter = Arc::clone(&self.history.counters[&token]);
             for resource in resources {
                 let last = self
                     .history
                     .fencing
-                    .insert(Arc::clone(resource), number)
+                    .insert((Arc::clone(resource), Arc::clone(&counter)), number)
                     .unwrap_or(0);
                 self.require(
                     "fencing",
@@ -47,18 +58,7 @@ impl State {
                     format_args!("{resource} has {number} after {last}"),
                 );
             }
-            let has_counted = |keys: &MemoryNode| {
-                keys.get(self.instant(), COUNTER)
-                    .is_some_and(|counter| counter.parse::<u64>().unwrap() >= number)
-            };
-            // With the default settings, the clocks keep the order if the counter is lost.
-            let has_lost_counter =
-                |node| self.scenario.has_default_settings() && self.has_forgotten(node, token);
-            let nodes = self.count_nodes(|node| {
-                self.copies(node, COUNTER).all(has_counted) || has_lost_counter(node)
-            });
-            let message = format_args!("only {nodes} nodes keep a counter of {number}, for {name}");
-            self.require("fencing", nodes >= self.scenario.quorum(), message);
+            self.check_counter(token, counter, number);
         }
         let granted_at = self
             .history
@@ -84,30 +84,75 @@ impl State {
         self.history.leases.insert(token, lease);
     }
 
-    /// Whether the caller of a lease counts as its holder. A blocked client has no task that could end the work at the expiry.
-    fn is_held(&self, lease: &LeaseRecord) -> bool {
-        // No client can keep a rival from a server that is flushed. `check_holders_are_told` has
-        // the bound of that overlap.
-        let is_flushed = Some(lease.granted_at) <= self.history.flushed_at;
+    /// Checks that the work under the `last` lease on a resource has ended.
+    fn check_exclusion(&mut self, token: Token, resource: &str, last: Option<Token>) {
+        let Some(last) = last else {
+            return;
+        };
 
-        lease.ended_at.is_none()
-            && !is_flushed
-            && (self.now < lease.valid_until || !self.is_client_blocked(lease.client))
+        let lease = &self.history.leases[&last];
+        let has_expired = self.now >= lease.valid_until;
+
+        // A caller may receive its lease after one that was granted later.
+        let grants = self.history.grants(token).map(|grant| grant.at);
+        let first_grant_at = grants.fold(lease.granted_at, Millis::min);
+        let exemptions = [
+            // `check_holders_are_told` has the bound of this overlap.
+            (
+                Exemption::Flush,
+                Some(first_grant_at) <= self.history.flushed_at,
+            ),
+            (
+                Exemption::BlockedClient,
+                has_expired && self.is_client_blocked(lease.client),
+            ),
+        ];
+
+        let message = format_args!("{} and {} both hold {resource}", Short(token), Short(last));
+        self.require_unless("exclusion", lease.ended_at.is_some(), &exemptions, message);
+    }
+
+    /// Checks that a majority keeps a counter of at least the fencing token of a new lease.
+    fn check_counter(&mut self, token: Token, counter: Arc<str>, number: u64) {
+        let has_counted = |keys: &MemoryNode, counter: &str| {
+            let value = keys.get(self.instant(), counter);
+            value.is_some_and(|it| it.parse::<u64>().unwrap() >= number)
+        };
+        let kept = self.majority_with(token, &[counter], has_counted);
+
+        let exemptions = [
+            (Exemption::LateReplica, kept == Kept::ExceptAtLateReplicas),
+            (
+                Exemption::LostCounter,
+                kept == Kept::ExceptWhereLost && self.scenario.has_default_settings(),
+            ),
+        ];
+        let message = format_args!(
+            "no majority keeps a counter of {number}, for {}",
+            Short(token)
+        );
+        self.require_unless("fencing", kept == Kept::Everywhere, &exemptions, message);
     }
 
     /// Checks that no caller works under a lease from before the last flush.
     pub(crate) fn check_holders_are_told(&mut self) {
-        let is_untold = |lease: &LeaseRecord| {
-            lease.ended_at.is_none() && Some(lease.granted_at) < self.history.flushed_at
-        };
-        let untold = self.history.leases.iter().find(|(_, it)| is_untold(it));
+        let flushed_at = self.history.flushed_at;
+        let flushed = self
+            .history
+            .leases
+            .iter()
+            .filter(|(_, it)| Some(it.granted_at) < flushed_at);
+        let flushed: Vec<_> = flushed
+            .map(|(token, it)| (*token, it.received_at, it.ended_at))
+            .collect();
 
-        if let Some(name) = untold.map(|(token, _)| Short(*token)) {
-            self.require(
-                "told",
-                false,
-                format_args!("{name} is flushed, and is in use"),
+        for (token, received_at, ended_at) in flushed {
+            let during_acquire = (
+                Exemption::FlushDuringAcquire,
+                Some(received_at) >= flushed_at,
             );
+            let message = format_args!("{} is flushed, and is in use", Short(token));
+            self.require_unless("told", ended_at.is_some(), &[during_acquire], message);
         }
     }
 
@@ -117,16 +162,21 @@ impl State {
             return;
         }
 
-        // While a client looks for another primary, its renewals count at the old one. The key at
-        // the new one must last until the pause is over, and the lease is renewed there.
         let client = self.history.leases[&token].client;
         let is_moving = self.is_connected_to_former(client) || self.has_just_left_former(client);
-        let needed_for = if is_moving && self.is_extended_at_former(token) {
-            valid_for.min(PAUSE)
-        } else {
-            valid_for
-        };
-        self.require_majority("backing", token, self.now + needed_for);
+        let outlasts_pause = is_moving
+            && self.is_extended_at_former(token)
+            && self.majority_with_lease(token, self.now + PAUSE) != Kept::No;
+
+        let until = self.now + valid_for;
+        let kept = self.majority_with_lease(token, until);
+        let exemptions = [
+            (Exemption::LateReplica, kept == Kept::ExceptAtLateReplicas),
+            (Exemption::LostKey, kept == Kept::ExceptWhereLost),
+            (Exemption::RenewalAtOldPrimary, outlasts_pause),
+        ];
+        let message = format_args!("no majority keeps {} until {until}", Short(token));
+        self.require_unless("backing", kept == Kept::Everywhere, &exemptions, message);
     }
 
     /// Notes that the span of a released lease must be kept.
@@ -182,7 +232,10 @@ impl State {
     pub(crate) fn check_no_key_is_left(&mut self) {
         for node in 0..self.scenario.nodes {
             let memory = self.servers[node].memory.clone();
-            for resource in memory.keys(self.instant()).filter(|key| *key != COUNTER) {
+            for resource in memory
+                .keys(self.instant())
+                .filter(|key| !key.starts_with(COUNTER))
+            {
                 let (token, _) = self.lock_at(node, resource).unwrap();
                 let may_stay = self.history.replaced.contains_key(&token)
                     || self.end_of_span(token) > Some(self.now)
@@ -190,11 +243,12 @@ impl State {
                         .history
                         .tickets
                         .iter()
-                        .any(|(_, ticket)| ticket.token() == token)
-                    || self.was_out_of_reach(node, token);
-                self.require(
+                        .any(|(_, ticket)| ticket.token() == token);
+                let is_release_lost = !may_stay && self.was_out_of_reach(node, token);
+                self.require_unless(
                     "leftover",
                     may_stay,
+                    &[(Exemption::LostRelease, is_release_lost)],
                     format_args!("node {node} has {resource} = {}", Short(token)),
                 );
             }
@@ -215,8 +269,14 @@ impl State {
             .last()
             .unwrap();
         // `close` waits for a limited time.
+        // A grant waits for its confirmation on a silent connection for longer than other requests.
+        let silence = if self.links[grant.link].is_silent {
+            LONGEST_SILENCE
+        } else {
+            0
+        };
         let gave_up = self.closed_at[grant.client]
-            .is_some_and(|at| self.is_disturbed(grant.client, node, at));
+            .is_some_and(|at| self.is_disturbed(grant.client, node, at.saturating_sub(silence)));
         // The release came first, and none could follow the acquire on its own connection.
         let was_overtaken = self.was_released_at(node, token) && self.links[grant.link].is_silent;
         // Only a manager that goes on finds that the old primary alone has got its release.
@@ -240,12 +300,13 @@ impl State {
             let message =
                 format_args!("server {server} has not restarted, and is to restore {name}");
 
-            // Without `INFO`, a promotion looks like a restart. And a restore follows a slot that moves.
-            let may_be_redirected = self.scenario.is_cluster && self.has_lost_data();
-            let seems_restarted = self.servers[server].started_at.is_some()
-                || !self.scenario.has_info
-                || may_be_redirected;
-            return self.require("guard", seems_restarted, message);
+            let has_restarted = self.servers[server].started_at.is_some();
+            let may_be_redirected = self.scenario.is_cluster && self.has_lost_data_since(0);
+            let exemption = (
+                Exemption::NeedlessRestore,
+                !self.scenario.has_info || may_be_redirected,
+            );
+            return self.require_unless("guard", has_restarted, &[exemption], message);
         }
         if let (Some(guard), Some(started_at)) =
             (self.scenario.restart_guard, self.servers[server].started_at)
@@ -299,32 +360,79 @@ impl State {
     }
 
     pub(super) fn check_span(&mut self, token: Token) {
-        if let Some(lease) = self
+        let until = self
             .history
             .leases
             .get(&token)
-            .filter(|lease| self.now < lease.kept_until)
-        {
-            self.require_majority("span", token, lease.kept_until);
+            .map_or(0, |it| it.kept_until);
+        if self.now >= until {
+            return;
         }
+
+        // A long guard outlasts each span.
+        let of_loss = match self.scenario.restart_guard {
+            Some(_) => Exemption::LostKey,
+            None => Exemption::KeyWithoutHolder,
+        };
+        let kept = self.majority_with_lease(token, until);
+        let exemptions = [
+            (Exemption::LateReplica, kept == Kept::ExceptAtLateReplicas),
+            (of_loss, kept == Kept::ExceptWhereLost),
+            (
+                Exemption::TwoFailures,
+                self.has_span_from_other_link(token, until),
+            ),
+        ];
+        let message = format_args!("no majority keeps {} until {until}", Short(token));
+        self.require_unless("span", kept == Kept::Everywhere, &exemptions, message);
     }
 
-    /// Requires that a majority keeps all keys of a lease until this time, also if its replicas are promoted. A node
-    /// that has lost them in a restart counts, because the restart guard keeps it from voting.
-    fn require_majority(&mut self, check: &'static str, token: Token, until: Millis) {
-        let keeps = |node, resource: &str| {
-            self.copies(node, resource).all(|keys| {
-                let lock = self.lock_in(keys, resource);
-                lock.is_some_and(|(value, end)| self.history.origin(value) == token && end >= until)
-            })
+    /// Returns whether the only primary keeps the span of a lease, and has got its release on two connections.
+    fn has_span_from_other_link(&self, token: Token, until: Millis) -> bool {
+        let commands = self.history.commands_of(token);
+        let mut releases = commands.filter(|it| matches!(it.role, Role::DelayedRelease(_)));
+        let first_link = releases.next().map(|it| it.link);
+        let is_repeated = releases.any(|it| Some(it.link) != first_link);
+
+        let mut resources = self.history.leases[&token].resources.iter();
+        let has_defaults = self.scenario.nodes == 1 && self.scenario.has_default_settings();
+        is_repeated && has_defaults && resources.all(|it| self.expiry(0, it) >= Some(until))
+    }
+
+    /// Returns whether a majority keeps all keys of a lease until this time.
+    fn majority_with_lease(&self, token: Token, until: Millis) -> Kept {
+        let keeps = |keys: &MemoryNode, resource: &str| {
+            let lock = self.lock_in(keys, resource);
+            lock.is_some_and(|(value, end)| self.history.origin(value) == token && end >= until)
         };
-        let resources = &self.history.leases[&token].resources;
-        let nodes = self.count_nodes(|node| {
-            resources.iter().all(|resource| keeps(node, resource))
-                || self.has_forgotten(node, token)
-        });
-        let message = format_args!("only {nodes} nodes keep {} until {until}", Short(token));
-        self.require(check, nodes >= self.scenario.quorum(), message);
+        self.majority_with(token, &self.history.leases[&token].resources, keeps)
+    }
+
+    /// Returns whether a majority `keeps` these keys, which the lease with this token has written.
+    fn majority_with(
+        &self,
+        token: Token,
+        keys: &[Arc<str>],
+        keeps: impl Fn(&MemoryNode, &str) -> bool,
+    ) -> Kept {
+        let of_key = |node: usize, key: &str| {
+            let replica = self.replica_with(node, key);
+            let lacking = replica.filter(|it| !keeps(it.keys(), key));
+
+            match (keeps(&self.servers[node].memory, key), lacking) {
+                (true, None) => Kept::Everywhere,
+                (true, Some(replica)) if replica.is_optional(self.now) => {
+                    Kept::ExceptAtLateReplicas
+                }
+                _ if self.has_forgotten(node, token) => Kept::ExceptWhereLost,
+                _ => Kept::No,
+            }
+        };
+        let of_node = |node| keys.iter().map(|key| of_key(node, key)).max().unwrap();
+
+        let mut nodes: Vec<_> = (0..self.scenario.nodes).map(of_node).collect();
+        nodes.sort_unstable();
+        nodes[self.scenario.quorum() - 1]
     }
 
     pub(super) fn has_forgotten(&self, node: usize, token: Token) -> bool {

@@ -9,6 +9,7 @@ use super::call::{Call, LockKind, Mode, overlap};
 use crate::choices::{Millis, millis};
 use crate::coverage::Situation;
 use crate::defaults::faults::FaultGroup;
+use crate::exemptions::Exemption;
 use crate::scenario::ConnectionKind;
 use crate::world::history::{Executed, Role, Short};
 use crate::world::state::{Server, State};
@@ -40,33 +41,53 @@ impl State {
 
     /// Checks a release that has returned `Ok`.
     pub(crate) fn check_released(&mut self, token: Token) {
-        // The client repeats it at the current primary later. `check_no_key_is_left` demands that.
-        if self.is_released_at_former(token) {
-            return;
-        }
+        self.check_released_unless(token, Vec::new());
+    }
 
-        if let Some(span) = self.history.leases[&token].config.hold_at_least() {
+    /// Checks a lease that was valid when it was dropped, or when `run` released it. Call it an operation timeout
+    /// later.
+    pub(crate) fn check_released_in_background(&mut self, call: &Call, token: Token) {
+        // A late replica gets the span of `hold_at_least` late too.
+        let has_span = call.config.hold_at_least().is_some();
+        let exemptions = vec![
+            (
+                Exemption::Outage,
+                self.disturbed_nodes(call.client, call.begun) > 0,
+            ),
+            (
+                Exemption::LateReplica,
+                has_span && self.has_late_replica(call.client, self.now),
+            ),
+        ];
+        self.check_released_unless(token, exemptions);
+    }
+
+    fn check_released_unless(&mut self, token: Token, mut exemptions: Vec<(Exemption, bool)>) {
+        // The client repeats it at the current primary later. `check_no_key_is_left` demands that.
+        exemptions.push((Exemption::LostRelease, self.is_released_at_former(token)));
+
+        let is_exempt = exemptions
+            .iter()
+            .any(|(it, applies)| *applies && it.is_on());
+        let span = self.history.leases[&token].config.hold_at_least();
+        if let (Some(span), false) = (span, is_exempt) {
             return self.promise_span(token, millis(span));
         }
-        let free = self
-            .count_nodes(|node| !self.has_token(node, token) || self.loses_release(node, token));
+
+        let quorum = self.scenario.quorum();
+        let free = self.count_nodes(|node| !self.has_token(node, token));
+        let undone =
+            self.count_nodes(|node| self.has_token(node, token) && self.loses_release(node, token));
+        exemptions.push((
+            Exemption::LostRelease,
+            undone > 0 && free + undone >= quorum,
+        ));
+
         let message = format_args!(
             "{} is released, and only {free} nodes are free of it",
             Short(token)
         );
-        self.require("released", free >= self.scenario.quorum(), message);
-    }
-
-    /// Checks a lease that was valid when it was dropped, or when `run` released it. Call it an operation timeout
-    /// later. The caller gets no result, so this needs a time without faults.
-    pub(crate) fn check_released_in_background(&mut self, call: &Call, token: Token) {
-        // A late replica gets the span of `hold_at_least` late too.
-        let has_span = call.config.hold_at_least().is_some();
-        let is_span_unconfirmed = has_span && self.now < self.unconfirmed_until;
-
-        if self.disturbed_nodes(call.client, call.begun) == 0 && !is_span_unconfirmed {
-            self.check_released(token);
-        }
+        self.require_unless("released", free >= quorum, &exemptions, message);
     }
 
     /// Checks the error of an extension, a release or the work. The lease was last known to be `valid_until` then.
@@ -119,41 +140,51 @@ impl State {
 
     fn check_loss(&mut self, call: &Call, token: Token, valid_until: Millis, reason: LossReason) {
         self.count(Situation::Lost.name());
-        let is_disturbed = self.disturbed_nodes(call.client, call.begun) > 0;
         let granted_at = self.history.leases[&token].granted_at;
-        let is_true = match reason {
+        let has_expired = self.now >= valid_until;
+        let is_due = match reason {
             LossReason::Closed => self.closed_at[call.client].is_some(),
             LossReason::MaxHold => call
                 .config
                 .max_hold()
                 .is_some_and(|max| self.now >= granted_at + millis(max)),
-            LossReason::Expired => {
-                self.now >= valid_until && (is_disturbed || call.config.renewal() == Renewal::Off)
-            }
-            LossReason::RenewalFailed => is_disturbed,
-            // A majority has the keys of a valid lease, unless nodes have forgotten them.
-            LossReason::Refused => {
-                let is_forgotten = self.count_nodes(|node| self.has_forgotten(node, token)) > 0;
-
-                // A release may reach a restarted server before the restore.
-                let is_in_use = self.history.leases[&token]
-                    .ended_at
-                    .is_none_or(|at| at == self.now);
-                let must_be_restored = is_in_use
-                    && self.scenario.fault_group == Some(FaultGroup::Restarts)
-                    && !self.is_outlasted(token);
-                self.now >= valid_until || (is_forgotten && !must_be_restored)
-            }
+            LossReason::Expired => has_expired && call.config.renewal() == Renewal::Off,
+            LossReason::Refused => has_expired,
             _ => false,
         };
-        self.require(
-            "lost",
-            is_true,
-            format_args!(
-                "{}, valid until {valid_until}, is lost: {reason}",
-                Short(token)
-            ),
-        );
+
+        let is_disturbed = self.disturbed_nodes(call.client, call.begun) > 0;
+        let exemption = match reason {
+            LossReason::Expired => Some((Exemption::Outage, has_expired && is_disturbed)),
+            LossReason::RenewalFailed => Some((Exemption::Outage, is_disturbed)),
+            LossReason::Refused => self.exemption_for_missing_key(token).map(|it| (it, true)),
+            _ => None,
+        };
+
+        let name = Short(token);
+        let message = format_args!("{name}, valid until {valid_until}, is lost: {reason}");
+        self.require_unless("lost", is_due, exemption.as_slice(), message);
+    }
+
+    /// Returns why the key of a valid lease may be missing for good.
+    fn exemption_for_missing_key(&self, token: Token) -> Option<Exemption> {
+        if self.count_nodes(|node| self.has_forgotten(node, token)) == 0 {
+            return None;
+        }
+
+        // A release may reach a restarted server before the restore.
+        let is_in_use = self.history.leases[&token]
+            .ended_at
+            .is_none_or(|at| at == self.now);
+        let must_be_restored = is_in_use && self.scenario.fault_group == Some(FaultGroup::Restarts);
+
+        if !must_be_restored {
+            Some(Exemption::LostKey)
+        } else if self.is_outlasted(token) {
+            Some(Exemption::OldKeyReturns)
+        } else {
+            None
+        }
     }
 
     /// Checks that a report blames only nodes that had a fault, and for no fault that these servers cannot have.
@@ -174,16 +205,15 @@ impl State {
                     };
                     let is_disturbed = self.is_disturbed(client, node, since);
 
-                    // A call with a limit ends within the pause after a lost replica.
                     if fault.cause().problem() == Problem::LostReplica {
-                        is_disturbed || is_unconfirmed
+                        is_disturbed
                     } else {
                         is_disturbed && servers.iter().any(Server::may_have_guard)
                     }
                 }
                 CauseKind::NotReplicated => {
                     self.count(Situation::NotReplicated.name());
-                    is_unconfirmed || self.is_disturbed(client, node, since)
+                    self.is_disturbed(client, node, since)
                 }
                 CauseKind::Evicting => {
                     self.count(Situation::Evicting.name());
@@ -204,9 +234,13 @@ impl State {
                 | CauseKind::Server => self.is_disturbed(client, node, since),
                 _ => false,
             };
-            self.require(
+            // A call with a limit ends within the wait for a replica.
+            let names_replica = fault.cause().kind() == CauseKind::NotReplicated
+                || fault.cause().problem() == Problem::LostReplica;
+            self.require_unless(
                 "cause",
                 is_true,
+                &[(Exemption::LateReplica, names_replica && is_unconfirmed)],
                 format_args!("client {client} is told of node {node}: {fault}"),
             );
         }
@@ -236,26 +270,28 @@ impl State {
         };
         let invented = self
             .count_nodes(|node| *outcome(node) == Outcome::No && refusals(node).next().is_none());
-        let outdated = self.count_nodes(|node| {
+        let is_outdated = |node| {
             *outcome(node) == Outcome::No
                 && call.ticket.is_none()
-                && self.scenario.clients[call.client].connection != ConnectionKind::Own
-                && !self.was_ever_disturbed(call.client, node)
                 && refusals(node).all(|command| command.found.iter().all(is_released))
+        };
+        let outdated = self.count_nodes(is_outdated);
+
+        let is_own = self.scenario.clients[call.client].connection == ConnectionKind::Own;
+        let unexplained = self.count_nodes(|node| {
+            !is_own && !self.was_ever_disturbed(call.client, node) && is_outdated(node)
         });
-        // An acquire is not sent again behind the release if the other nodes have decided the attempt.
         let against =
             self.count_nodes(|node| !matches!(outcome(node), Outcome::Yes | Outcome::NotAwaited));
-        let is_decided = against - outdated > self.scenario.nodes - self.scenario.quorum();
+        let is_decided = against - unexplained > self.scenario.nodes - self.scenario.quorum();
+        let is_overtaken = invented == 0 && outdated > 0 && (unexplained == 0 || is_decided);
+
         let message = format_args!(
             "a node has no other lease, and client {} is told: {failure}",
             call.client
         );
-        self.require(
-            "taken",
-            invented == 0 && (outdated == 0 || is_decided),
-            message,
-        );
+        let exemption = (Exemption::OvertakenRelease, is_overtaken);
+        self.require_unless("taken", invented + outdated == 0, &[exemption], message);
     }
 
     fn check_reason(&mut self, call: &Call, failure: &NotAcquired) {
@@ -264,9 +300,8 @@ impl State {
         let refusals = self.count_nodes(refuses);
         let is_not_counted = |node: usize| matches!(&failure.quorum.nodes[node].outcome, Outcome::Fault(it) if it.cause().kind() == CauseKind::NotCounted);
         let disturbed = self.count_nodes(|node| {
-            let has_fault = self.is_disturbed(call.client, node, call.begun)
-                || self.may_be_unconfirmed_at_limit(call);
-            is_not_counted(node) || !refuses(node) && has_fault
+            is_not_counted(node)
+                || !refuses(node) && self.is_disturbed(call.client, node, call.begun)
         });
         let reason = match failure.reason {
             NotAcquiredReason::WaitedInVain { seen } => Obstacle::into(seen),
@@ -300,6 +335,14 @@ impl State {
             "{disturbed} nodes had a fault, and client {} is told: {failure}",
             call.client
         );
+        // Only a single node has a replica that is late without a fault of that node.
+        let is_silent = matches!(
+            reason,
+            NotAcquiredReason::Unreachable | NotAcquiredReason::ExpiredWhileAcquiring
+        );
+        if is_silent && refusals == 0 && self.may_be_unconfirmed_at_limit(call) {
+            return self.require_unless(check, is_true, &[(Exemption::LateReplica, true)], message);
+        }
         self.require(check, is_true, message);
     }
 
@@ -308,7 +351,7 @@ impl State {
         let Mode::AcquireWithin(patience) = call.mode else {
             return false;
         };
-        call.begun < self.unconfirmed_until && self.now >= call.begun + patience
+        self.has_late_replica(call.client, call.begun) && self.now >= call.begun + patience
     }
 
     /// Returns the acquires that may belong to this call. Those of other callers of its manager look the same.

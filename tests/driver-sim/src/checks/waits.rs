@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::call::{Call, LockKind, overlap};
+use super::verdict::Bound;
 use crate::choices::{Millis, millis};
+use crate::exemptions::Exemption;
 use crate::scenario::{ConnectionKind, Feature};
+use crate::world::address::PAUSE;
 use crate::world::state::State;
 
 /// How long a place in a line outlives its owner, and how long waiters need to leave a node that has failed.
@@ -55,8 +58,10 @@ struct Wait {
     unused: Millis,
     /// When the first part of `unused` began.
     unused_since: Millis,
-    /// How many leases other callers have got since the call began, or since the last effect of a fault.
+    /// How many leases other callers have got since the call began.
     overtaken: u64,
+    /// How many of these they have got up to the last effect of a fault or of a dead waiter.
+    overtaken_in_trouble: Option<(Exemption, u64)>,
 }
 
 impl State {
@@ -78,6 +83,7 @@ impl State {
                 unused: 0,
                 unused_since: self.now,
                 overtaken: 0,
+                overtaken_in_trouble: None,
             });
         }
     }
@@ -119,11 +125,21 @@ impl State {
                 .iter()
                 .map(|resource| (Arc::clone(resource), holder())),
         );
-        let is_calm = self.now >= self.waits.troubled_until.max(self.waits.dead_until);
+        let trouble = if self.now < self.waits.troubled_until {
+            Some(Exemption::Outage)
+        } else if self.now < self.waits.dead_until {
+            Some(Exemption::DeadWaiter)
+        } else {
+            None
+        };
         for place in 0..self.waits.open.len() {
             let wait = &mut self.waits.open[place];
             if overlap(&wait.resources, resources) {
-                (wait.unused, wait.overtaken) = (0, if is_calm { wait.overtaken + 1 } else { 0 });
+                wait.unused = 0;
+                wait.overtaken += 1;
+                if let Some(exemption) = trouble {
+                    wait.overtaken_in_trouble = Some((exemption, wait.overtaken));
+                }
                 self.check_order(place);
             }
         }
@@ -159,9 +175,7 @@ impl State {
                 .iter()
                 .filter_map(|resource| self.expiry(node, resource));
             ends.fold(
-                self.now
-                    .max(self.disturbed_until[client][node])
-                    .max(self.waits.paused_until),
+                self.now.max(self.disturbed_until[client][node]),
                 Millis::max,
             )
         };
@@ -171,113 +185,115 @@ impl State {
     }
 
     fn check_not_blocked(&mut self, place: usize) {
-        let wait @ Wait {
-            call,
-            resources,
-            unused,
-            unused_since,
-            ..
-        } = &self.waits.open[place];
+        let wait = &self.waits.open[place];
+        let (call, unused, since) = (Arc::clone(&wait.call), wait.unused, wait.unused_since);
+
         // Ten round trips are enough to connect, to get through a line, to be woken and to acquire.
-        if *unused <= self.scenario.timeout {
-            return;
+        let mut bound = Bound::new(self.scenario.timeout);
+        if unused > bound.total() {
+            self.allow_delays(wait, &mut bound);
         }
-        let delays = self.delays(wait);
-        let bound = self.scenario.timeout + delays.iter().map(|(_, delay)| delay).sum::<Millis>();
-        if *unused <= bound {
-            let rivals = self.rivals(call, unused_since.saturating_sub(LONGEST_BACKOFF));
-            let excused = rivals.filter(|it| self.reservation(it, wait).is_some());
-            let reserved: Millis = delays
-                .iter()
-                .filter(|it| it.0 == "reserved")
-                .map(|it| it.1)
-                .sum();
-            // A reservation is certain only if nothing else explains the delay, and only one call can have made it.
-            let excused: Vec<_> = excused.map(|it| (it.client, it.begun)).collect();
-            if let ([key], true) = (&excused[..], *unused > bound - reserved) {
-                for (_, holder) in self
-                    .waits
-                    .holders
-                    .iter_mut()
-                    .filter(|it| !resources.contains(it.0))
-                {
-                    holder.reserved_at.entry(*key).or_insert(*unused_since);
-                }
+        if unused > bound.total() - bound.allowance(Exemption::Reservation) {
+            self.note_reservation(place);
+        }
+
+        let message = format_args!(
+            "from {since} on, a resource was free while client {} waited with {:?} for {:?} since {}",
+            call.client, call.kind, call.resources, call.begun
+        );
+        self.require_within("blocked", unused, &bound, message);
+    }
+
+    /// Notes that only a reservation explains a wait, if only one call can have made it.
+    fn note_reservation(&mut self, place: usize) {
+        let wait = &self.waits.open[place];
+        let rivals = self.rivals(
+            &wait.call,
+            wait.unused_since.saturating_sub(LONGEST_BACKOFF),
+        );
+        let reserving = rivals.filter(|it| self.reservation(it, wait).is_some());
+        let reserving: Vec<_> = reserving.map(|it| (it.client, it.begun)).collect();
+        let [rival] = reserving[..] else {
+            return;
+        };
+
+        for (resource, holder) in &mut self.waits.holders {
+            if !wait.resources.contains(resource) {
+                holder.reserved_at.entry(rival).or_insert(wait.unused_since);
             }
-        } else {
-            let message = format!(
-                "from {unused_since} on, {resources:?} was free for {unused} ms while client {} waited with {:?} \
-                 since {}. The bound is {bound} ms, with {delays:?}",
-                call.client, call.kind, call.begun
-            );
-            self.require("blocked", false, format_args!("{message}"));
         }
     }
 
-    /// Returns each documented reason for which this caller may leave a free resource unused, and for how long.
-    fn delays(&self, wait: &Wait) -> Vec<(&'static str, Millis)> {
+    /// Adds each documented reason for which this caller may leave a free resource unused.
+    fn allow_delays(&self, wait: &Wait, bound: &mut Bound) {
         let (call, since) = (&wait.call, wait.unused_since);
         let retry_delay = |call: &Call| millis(call.config.retry_delay());
         let rivals = || self.rivals(call, since.saturating_sub(LONGEST_BACKOFF));
         let is_troubled = since < self.waits.troubled_until;
-        let mut delays = Vec::new();
+
         // Callers that only poll have no line and no watch, so these cannot delay them.
         let callers = || rivals().chain([&**call]);
-        let (has_watches, has_lines) = (
-            callers().any(|it| self.is_woken(it)),
-            callers().any(|it| self.has_line(it)),
-        );
+        let has_watches = callers().any(|it| self.is_woken(it));
+        let has_lines = callers().any(|it| self.has_line(it));
         if is_troubled && has_watches {
-            delays.push(("line at a failed node", LINE_TIMEOUT));
+            bound.allow(Exemption::Outage, LINE_TIMEOUT);
         }
+
         // The first in the line needs two attempts to find that it cannot reach a majority.
         let spare = self.scenario.nodes - self.scenario.quorum();
         let attempt =
             |call: &Call| millis(call.config.operation_timeout()) + retry_delay(call) * 3 / 2;
         let cut_off = rivals()
             .filter(|it| self.has_line(it) && self.disturbed_nodes(it.client, since) > spare);
-        delays.extend(
-            cut_off
-                .map(attempt)
-                .max()
-                .map(|attempt| ("first is cut off", 2 * attempt)),
+        bound.allow(
+            Exemption::Outage,
+            2 * cut_off.map(attempt).max().unwrap_or(0),
         );
-        if call.kind == LockKind::LockAny && self.disturbed_nodes(call.client, since) > 0 {
-            delays.push((
-                "attempt for another resource",
-                millis(call.config.operation_timeout()),
-            ));
+
+        // A `lock_any` asks for no other resource during an attempt, or while it waits for a replica.
+        if call.kind == LockKind::LockAny {
+            if self.disturbed_nodes(call.client, since) > 0 {
+                bound.allow(Exemption::Outage, millis(call.config.operation_timeout()));
+            }
+            let unconfirmed_until = self.delays[call.client].unconfirmed_until();
+            bound.allow(
+                Exemption::LateReplica,
+                unconfirmed_until.saturating_sub(since),
+            );
         }
-        // It asks for no other resource while the primary has granted it one.
-        if call.kind == LockKind::LockAny && since < self.unconfirmed_until {
-            delays.push(("late replica", self.unconfirmed_until - since));
+
+        // A lost replica costs one pause, however many callers wait.
+        if since < self.waits.paused_until {
+            bound.allow(Exemption::LateReplica, PAUSE + self.scenario.timeout);
         }
+
         if has_watches && self.waits.expired_at >= Some(since) {
-            delays.push(("unreported expiry", FIRST_TOUCH));
-        }
-        if has_lines && since < self.waits.dead_until {
-            delays.push(("dead waiter", LINE_TIMEOUT));
-        }
-        if is_troubled || !self.is_woken(call) {
-            delays.push(("polling", retry_delay(call) * 3 / 2));
+            bound.allow(Exemption::MissedWakeUp, FIRST_TOUCH);
         }
         let misled = callers().filter(|it| self.has_new_old_key(it, wait));
-        delays.extend(
-            misled
-                .map(retry_delay)
-                .max()
-                .map(|delay| ("old key", delay * 3 / 2)),
+        bound.allow(
+            Exemption::MissedWakeUp,
+            misled.map(retry_delay).max().unwrap_or(0) * 3 / 2,
         );
-        if (is_troubled || !self.has_line(call)) && rivals().next().is_some() {
-            delays.push(("lost race", (8 * retry_delay(call)).min(LONGEST_BACKOFF)));
+
+        if has_lines && since < self.waits.dead_until {
+            bound.allow(Exemption::DeadWaiter, LINE_TIMEOUT);
         }
+
+        if is_troubled || !self.is_woken(call) {
+            bound.allow(Exemption::Polling, retry_delay(call) * 3 / 2);
+        }
+        let may_lose_race = (is_troubled || !self.has_line(call)) && rivals().next().is_some();
+        if may_lose_race {
+            bound.allow(
+                Exemption::Polling,
+                (8 * retry_delay(call)).min(LONGEST_BACKOFF),
+            );
+        }
+
         // Two `lock_all`s in one line reserve the resource one after the other.
-        delays.extend(
-            rivals()
-                .filter_map(|it| self.reservation(it, wait))
-                .map(|it| ("reserved", it)),
-        );
-        delays
+        let reserved = rivals().filter_map(|it| self.reservation(it, wait));
+        bound.allow(Exemption::Reservation, reserved.sum());
     }
 
     /// Returns for how long a rival may reserve the resources of a wait. A `lock_all` may do so once for each new holder
@@ -335,25 +351,25 @@ impl State {
 
     /// Checks that a caller of one resource is served in its turn, if all that ask for it wait in its line.
     fn check_order(&mut self, place: usize) {
-        let Wait {
-            call, overtaken, ..
-        } = &self.waits.open[place];
+        let wait = &self.waits.open[place];
+        let (call, overtaken) = (Arc::clone(&wait.call), wait.overtaken);
+        let is_in_line = call.kind == LockKind::Lock && self.has_line(&call);
+        if !is_in_line || self.rivals(&call, call.begun).any(|it| !self.has_line(it)) {
+            return;
+        }
+
         // Managers take turns, and so do the callers within each.
         let clients = &self.scenario.clients;
-        let bound = 2 * clients.len() as u64 * (clients[call.client].callers + 1);
-        if call.kind == LockKind::Lock
-            && *overtaken > bound
-            && self.has_line(call)
-            && self
-                .rivals(call, call.begun)
-                .all(|rival| self.has_line(rival))
-        {
-            let message = format!(
-                "client {} waits for {:?} since {}, and others have got it {overtaken} times",
-                call.client, call.resources, call.begun
-            );
-            self.require("starved", false, format_args!("{message}"));
+        let mut bound = Bound::new(2 * clients.len() as u64 * (clients[call.client].callers + 1));
+        if let Some((exemption, leases)) = wait.overtaken_in_trouble {
+            bound.allow(exemption, leases);
         }
+
+        let message = format_args!(
+            "others get {:?}, for which client {} waits since {}",
+            call.resources, call.client, call.begun
+        );
+        self.require_within("starved", overtaken, &bound, message);
     }
 
     /// Returns the other calls that have waited for a resource of this one, at some time from `since` on.

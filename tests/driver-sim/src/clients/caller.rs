@@ -9,6 +9,7 @@ use super::holder::{Holder, Work};
 use crate::checks::call::{Call, LockKind, Mode};
 use crate::choices::{Choices, duration};
 use crate::coverage::counted;
+use crate::exemptions::Exemption;
 use crate::scenario::{COUNTER, Feature, Focus, LARGE_POOL};
 use crate::world::handle::{World, pause};
 use crate::world::runtime::Simulated;
@@ -28,15 +29,22 @@ pub(super) enum Target {
     Locks(Locks<Simulated>),
 }
 
+/// Which counter a lock has.
+enum Fencing {
+    Off,
+    Plain(Arc<str>),
+    Shared,
+}
+
 /// Changes some settings of a lock. The kinds of locks have the same methods, but no trait for them.
 macro_rules! configure {
-    ($caller:ident, $type:ident, $lock:expr, $is_fenced:expr, $is_shared:expr) => {{
+    ($caller:ident, $type:ident, $lock:expr, $fencing:expr) => {{
         let (mut lock, world, choices) = ($lock, &$caller.world, &mut $caller.choices);
         let scenario = &world.scenario;
-        if $is_shared || ($is_fenced && scenario.raises_counter()) {
-            lock = counted!(world, $type::shared_fencing(lock, COUNTER));
-        } else if $is_fenced {
-            lock = counted!(world, $type::fencing(lock, COUNTER));
+        match $fencing {
+            Fencing::Off => {}
+            Fencing::Plain(counter) => lock = counted!(world, $type::fencing(lock, counter)),
+            Fencing::Shared => lock = counted!(world, $type::shared_fencing(lock, COUNTER)),
         }
         if choices.one_in(6) {
             lock = counted!(
@@ -178,7 +186,8 @@ impl Caller {
             return;
         };
         let (resources, is_fenced) = (vec![resource], self.uses(Feature::Fencing, 2));
-        let lock = configure!(self, Lock, self.lock(&resources), is_fenced, false);
+        let fencing = self.fencing(LockKind::Lock, &resources, is_fenced, false);
+        let lock = configure!(self, Lock, self.lock(&resources), fencing);
         let config = lock.config().unwrap().clone();
         if config.hold_at_least().is_some() {
             return;
@@ -226,9 +235,10 @@ impl Caller {
     pub(super) fn make_call(&mut self, kind: LockKind, resources: Vec<Arc<str>>) -> (Target, Call) {
         let is_fenced = self.uses(Feature::Fencing, 2);
         let is_shared = is_fenced && kind != LockKind::Locks && self.choices.one_in(2);
+        let fencing = self.fencing(kind, &resources, is_fenced, is_shared);
         let (target, config) = match kind {
             LockKind::Lock | LockKind::LockAll => {
-                let mut lock = configure!(self, Lock, self.lock(&resources), is_fenced, is_shared);
+                let mut lock = configure!(self, Lock, self.lock(&resources), fencing);
                 if self.uses(Feature::HoldAtLeast, 4) {
                     let span = duration(self.world.scenario.span(&mut self.choices));
                     lock = counted!(self.world, Lock::hold_at_least(lock, span));
@@ -240,20 +250,15 @@ impl Caller {
                     self.world,
                     Manager::lock_any(&self.manager, resources.clone())
                 );
-                let lock = configure!(self, AnyLock, lock, is_fenced, is_shared);
+                let lock = configure!(self, AnyLock, lock, fencing);
                 (Target::Any(lock.clone()), lock.config().cloned())
             }
             LockKind::Locks => {
                 let size = if self.uses(Feature::LockAll, 2) { 2 } else { 1 };
                 let parts = resources.chunks(size).map(|part| self.lock(part));
-                let parts = parts.map(|lock| {
-                    if is_fenced && self.world.scenario.raises_counter() {
-                        lock.shared_fencing(COUNTER)
-                    } else if is_fenced {
-                        lock.fencing(COUNTER)
-                    } else {
-                        lock
-                    }
+                let parts = parts.map(|lock| match &fencing {
+                    Fencing::Plain(counter) => lock.fencing(Arc::clone(counter)),
+                    Fencing::Off | Fencing::Shared => lock,
                 });
                 (
                     Target::Locks(counted!(self.world, Locks::new(parts))),
@@ -280,6 +285,29 @@ impl Caller {
                 ticket: None,
             },
         )
+    }
+
+    /// Returns the counter for these resources. In a run with crashes, a lock that does not know of
+    /// other resources has a counter of its own.
+    fn fencing(
+        &self,
+        kind: LockKind,
+        resources: &[Arc<str>],
+        is_fenced: bool,
+        is_shared: bool,
+    ) -> Fencing {
+        let knows_no_other = kind != LockKind::LockAny && resources.len() == 1;
+        let may_lose_lease = knows_no_other && self.world.scenario.raises_counter();
+
+        if !is_fenced {
+            Fencing::Off
+        } else if is_shared {
+            Fencing::Shared
+        } else if may_lose_lease && self.world.state().withholds(Exemption::SharedCounter) {
+            Fencing::Plain(format!("{COUNTER}:{}", resources[0]).into())
+        } else {
+            Fencing::Plain(COUNTER.into())
+        }
     }
 
     fn choose_resources(&mut self) -> (LockKind, Vec<Arc<str>>) {

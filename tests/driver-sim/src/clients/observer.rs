@@ -4,8 +4,10 @@ use redlock_driver::Manager;
 use tokio::time::timeout;
 
 use super::caller::Caller;
+use crate::checks::verdict::Bound;
 use crate::choices::millis;
 use crate::coverage::counted;
+use crate::exemptions::Exemption;
 
 impl Caller {
     pub(super) async fn observe(&mut self) {
@@ -14,10 +16,13 @@ impl Caller {
         if self.choices.one_in(2) {
             let result = counted!(world, Manager::holder(manager, key)).await;
 
+            let limit = millis(manager.config().operation_timeout());
+            let mut bound = Bound::new(limit);
+
             // After a failure, `lock_any` reads each of its resources, which can fill the window.
-            let may_have_waited = world.state().may_lack_room(client, begun);
-            let timeouts = if may_have_waited { 2 } else { 1 };
-            let bound = timeouts * millis(manager.config().operation_timeout());
+            if world.state().may_lack_room(client, begun) {
+                bound.allow(Exemption::FullWindow, limit);
+            }
             world.state().check_duration(client, "holder", begun, bound);
 
             return world

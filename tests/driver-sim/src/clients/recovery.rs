@@ -6,8 +6,10 @@ use futures_util::future::{join, join_all};
 use redlock_core::RestartGuard;
 use redlock_driver::{Config, Health, Lock, Manager, NodeState, Renewal};
 
+use crate::checks::verdict::Bound;
 use crate::choices::{Choices, Millis, duration, millis};
 use crate::coverage::{Situation, counted};
+use crate::exemptions::Exemption;
 use crate::scenario::ConnectionKind;
 use crate::world::handle::{World, pause};
 use crate::world::runtime::Simulated;
@@ -23,52 +25,49 @@ pub(crate) async fn acquire_free_resource(
         .state()
         .note(format_args!("client {client} acquires a free resource"));
     let lock = plain_lock(world, manager);
-    let mut outcome = Ok(0);
     // A client may need one attempt to learn that its connection is silent, or to begin to connect.
-    for _ in 0..2 {
+    for is_first in [true, false] {
         let lease = lock.try_acquire().await;
         // After its release, an acquire that is not written yet may be left out.
         pause(world.scenario.timeout).await;
         let token = lease.map(|lease| lease.token());
         pause(world.scenario.timeout).await;
-        outcome = token.map(|token| world.state().history.grants(token).count());
-        if outcome == Ok(world.scenario.nodes) {
-            if world.scenario.is_cluster {
-                // A shard that has no requests stays down until a read asks it.
-                _ = manager.holder(world.scenario.resources[0]).await;
-                pause(world.scenario.timeout).await;
-            }
-            let health = counted!(world, Manager::health(manager));
-            let probed =
-                counted!(world, Manager::probe(manager, world.scenario.resources[0])).await;
-            let is_usable = probed.as_ref().is_ok_and(Health::is_usable);
-            world.state().require(
-                "recovery",
-                is_usable,
-                format_args!("client {client} probes {probed:?}"),
-            );
-            let is_connected = health
-                .nodes()
-                .iter()
-                .all(|node| *node.state() == NodeState::Connected);
-            return world.state().require(
-                "recovery",
-                is_connected,
-                format_args!("client {client} has {health:?}"),
-            );
+
+        let grants = token.map(|token| world.state().history.grants(token).count());
+        let is_granted = grants == Ok(world.scenario.nodes);
+        world.state().require_unless(
+            "recovery",
+            is_granted,
+            &[(Exemption::Outage, is_first)],
+            format_args!("a free resource of client {client} has the grants {grants:?}"),
+        );
+        if is_granted {
+            return report_working_nodes(world, client, manager).await;
         }
+
         // The attempt may have been the first to reach a restarted server, whose guard then began.
         pause(RECOVERY + millis(RestartGuard::DURATION)).await;
     }
-    let outcome = outcome.map_or_else(
-        |error| error.to_string(),
-        |nodes| format!("granted by {nodes} nodes"),
-    );
-    world.state().require(
-        "recovery",
-        false,
-        format_args!("a free resource of client {client} is {outcome}"),
-    );
+}
+
+/// Checks that `probe` passes, and that `health` says that each node is connected.
+async fn report_working_nodes(world: &World, client: usize, manager: &Manager<Simulated>) {
+    if world.scenario.is_cluster {
+        // A shard that has no requests stays down until a read asks it.
+        _ = manager.holder(world.scenario.resources[0]).await;
+        pause(world.scenario.timeout).await;
+    }
+    let health = counted!(world, Manager::health(manager));
+    let probed = counted!(world, Manager::probe(manager, world.scenario.resources[0])).await;
+
+    let is_usable = probed.as_ref().is_ok_and(Health::is_usable);
+    let message = format_args!("client {client} probes {probed:?}");
+    world.state().require("recovery", is_usable, message);
+
+    let mut nodes = health.nodes().iter();
+    let is_connected = nodes.all(|node| *node.state() == NodeState::Connected);
+    let message = format_args!("client {client} has {health:?}");
+    world.state().require("recovery", is_connected, message);
 }
 
 /// Checks that a client leaves connections that stay open and are of no use, while new ones work.
@@ -154,7 +153,7 @@ pub(crate) async fn hand_over(
     let lock =
         plain_lock(world, to).configure(|settings| settings.retry_delay(duration(6 * timeout)));
     // When a connection is replaced because of its age, the watches of its node end. That can spoil one wait.
-    for _ in 0..2 {
+    for is_first in [true, false] {
         world
             .state()
             .note(format_args!("client {client} waits for a release"));
@@ -175,16 +174,18 @@ pub(crate) async fn hand_over(
             result.is_ok(),
             format_args!("a hand-over ends with {result:?}"),
         );
-        if world.now() <= begun + 4 * timeout {
+        let is_woken = world.now() <= begun + 4 * timeout;
+        world.state().require_unless(
+            "wake",
+            is_woken,
+            &[(Exemption::MissedWakeUp, is_first)],
+            format_args!("no release wakes client {client}"),
+        );
+        if is_woken {
             return world.count(Situation::WokenByRelease.name());
         }
         pause(timeout).await;
     }
-    world.state().require(
-        "wake",
-        false,
-        format_args!("no release wakes client {client}"),
-    );
 }
 
 /// Checks that clients are served in the order in which they came, also behind dead waiters and one that gives up.
@@ -233,15 +234,11 @@ pub(crate) async fn wait_in_line(
         .into_iter()
         .chain(served.into_iter().flatten())
         .collect();
-    let idle = if dead > 0 { 1_700 } else { 0 } + 2 * timeout;
-    let is_right = times.len() == locks.len() - usize::from(gives_up < waiters.len() as u64)
-        && times
-            .array_windows()
-            .all(|&[time, next]| (time..=time + idle).contains(&next));
-    world.state().require(
-        "line",
-        is_right,
-        format_args!("the release and the waiters' leases were at {times:?}"),
+    check_turns(
+        world,
+        &times,
+        locks.len() - usize::from(gives_up < waiters.len() as u64),
+        dead > 0,
     );
     world.count(Situation::ServedInOrder.name());
     pause(timeout).await;
@@ -251,11 +248,27 @@ pub(crate) async fn wait_in_line(
         .iter()
         .map(|server| server.lines.keys(state.instant()).count())
         .sum();
-    state.require(
+    state.require_unless(
         "line",
-        left == 0 || dead > 0,
+        left == 0,
+        &[(Exemption::DeadWaiter, dead > 0)],
         format_args!("{left} keys of the line are left"),
     );
+}
+
+/// Checks the times of a release and of the leases behind it, of which there must be `count`.
+fn check_turns(world: &World, times: &[Millis], count: usize, has_dead_waiters: bool) {
+    let mut state = world.state();
+    let message = format_args!("the release and the waiters' leases were at {times:?}");
+    state.require("line", times.len() == count && times.is_sorted(), message);
+
+    let mut bound = Bound::new(2 * world.scenario.timeout);
+    if has_dead_waiters {
+        bound.allow(Exemption::DeadWaiter, 1_700);
+    }
+    for [time, next] in times.array_windows() {
+        state.require_within("line", next.saturating_sub(*time), &bound, message);
+    }
 }
 
 /// Makes a lock whose leases neither end early nor stay after their release.

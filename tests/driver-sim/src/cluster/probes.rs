@@ -7,6 +7,7 @@ use redlock_driver::Manager;
 
 use super::{calm_cluster, cycle};
 use crate::choices::{Choices, duration};
+use crate::exemptions::Exemption;
 use crate::run::{check_no_leak, simulate};
 use crate::seeds::run_seeds;
 use crate::world::cluster::TAGS;
@@ -88,12 +89,14 @@ impl Run {
     ) {
         let lock = manager.lock(format!("{}probe{id}", TAGS[tag].0));
         while !self.is_over.load(Ordering::Relaxed) {
-            if let Err(error) = cycle(&lock).await {
-                let is_out = self.is_out[tag].load(Ordering::Relaxed);
-                self.world
-                    .state()
-                    .require("shard", is_out, format_args!("tag {tag}: {error}"));
-            }
+            let result = cycle(&lock).await;
+            let outage = (Exemption::Outage, self.is_out[tag].load(Ordering::Relaxed));
+            self.world.state().require_unless(
+                "shard",
+                result.is_ok(),
+                &[outage],
+                format_args!("tag {tag}: {result:?}"),
+            );
             pause(choices.within(1..=1_200)).await;
         }
     }

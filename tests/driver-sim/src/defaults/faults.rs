@@ -8,9 +8,10 @@ use redlock_core::RestartGuard;
 use super::{Deployment, Workload};
 use crate::choices::{Choices, Millis, millis};
 use crate::coverage::listed;
+use crate::exemptions::Exemption;
 use crate::scenario::NodeFault;
-use crate::sentinel::replace_frozen_primary;
-use crate::world::address::{Data, PAUSE, Routing};
+use crate::sentinel::{self, operations::Operation};
+use crate::world::address::{Data, Routing, SLOWEST_ADDRESS};
 use crate::world::cache::{Policy, WITH_ROOM};
 use crate::world::cluster::events::{self, ClusterEvent};
 use crate::world::handle::{World, pause};
@@ -191,7 +192,7 @@ pub(super) async fn play(world: &World, fault: ServerFault, choices: &mut Choice
             world.state().restart_from_snapshot(server, span);
             await_guard(world, span).await;
         }
-        ServerFault::Failover => fail_over(world, span.min(LONGEST_FAILOVER), choices).await,
+        ServerFault::Failover => fail_over(world, span, choices).await,
         ServerFault::OldPrimaryStays => keep_old_primary(world, span, choices).await,
         ServerFault::OldPrimaryReturns => restart_old_primary(world, span, choices).await,
         ServerFault::ReplicaLags => {
@@ -235,8 +236,15 @@ async fn await_guard(world: &World, span: Millis) {
 
 async fn fail_over(world: &World, span: Millis, choices: &mut Choices) {
     if world.scenario.sentinels.is_some() {
-        return replace_frozen_primary(world, choices).await;
+        return sentinel::fail_over(world, Operation::FrozenPrimary, choices).await;
     }
+
+    let is_late = span > LONGEST_FAILOVER;
+    let span = if is_late && world.state().withholds(Exemption::TwoFailures) {
+        LONGEST_FAILOVER
+    } else {
+        span
+    };
 
     if world.scenario.is_cluster {
         let event = [
@@ -257,16 +265,16 @@ async fn fail_over(world: &World, span: Millis, choices: &mut Choices) {
 async fn keep_old_primary(world: &World, span: Millis, choices: &mut Choices) {
     await_healthy_replica(world).await;
 
-    // A client notices only the loss of a replica of which it has had a sign.
     world.state().cut_links_that_miss_replica();
 
     // A client that dials before the address follows cannot find the new primary.
     let mut clients = 0..world.scenario.clients.len();
     let are_connected = clients.all(|client| world.state().is_connected(client));
-    let delay = if are_connected && world.scenario.command_faults.is_empty() {
-        choices.within(0..=PAUSE * 3 / 4)
-    } else {
+    let may_dial = !are_connected || !world.scenario.command_faults.is_empty();
+    let delay = if may_dial && world.state().withholds(Exemption::OldPrimary) {
         0
+    } else {
+        choices.within(0..=SLOWEST_ADDRESS)
     };
 
     let end = world.now() + delay + span;

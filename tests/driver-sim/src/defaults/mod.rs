@@ -3,7 +3,8 @@
 
 pub(crate) mod faults;
 mod fixed;
-pub(crate) mod gaps;
+
+mod line;
 pub(crate) mod mixed;
 mod protections;
 
@@ -12,6 +13,7 @@ use redlock_core::Config;
 use self::faults::FaultGroup;
 use crate::choices::{Choices, Millis, millis};
 use crate::cluster::{self, on_cluster};
+use crate::exemptions::Exemption;
 use crate::scenario::{Client, ConnectionKind, Feature, NodeFault, Scenario};
 use crate::sentinel::{self, behind_sentinels};
 use crate::world::follower::Follower;
@@ -117,14 +119,13 @@ fn choose(
         scenario.server_faults.rotate_left(first);
     }
 
-    // Only `INFO` tells two primaries apart.
-    if !scenario.has_info {
+    if !scenario.has_info && scenario.withholds(Exemption::NoInfo) {
         scenario.server_faults.retain(|it| !it.has_two_primaries());
     }
 
     let clients = 0..choices.within(2..=4);
     scenario.clients = clients
-        .map(|_| client(&scenario, workload, choices))
+        .map(|_| client(&mut scenario, workload, choices))
         .collect();
     deployment.deploy(round, scenario, choices)
 }
@@ -150,15 +151,13 @@ fn restrict_to_group(
     deployment: Deployment,
     choices: &mut Choices,
 ) {
-    let belongs_to_other_group = |fault: &NodeFault| {
-        matches!(
-            fault,
-            NodeFault::RestartEmpty | NodeFault::ReplicaCut | NodeFault::Failover
-        )
-    };
-    scenario
-        .node_faults
-        .retain(|it| !belongs_to_other_group(it));
+    for fault in [
+        NodeFault::RestartEmpty,
+        NodeFault::ReplicaCut,
+        NodeFault::Failover,
+    ] {
+        scenario.withhold_fault(fault, Exemption::TwoFailures);
+    }
 
     if group == FaultGroup::Connections {
         return;
@@ -170,11 +169,11 @@ fn restrict_to_group(
 
     scenario.has_scripts = true;
     scenario.faulty_nodes = vec![0];
-    scenario.node_faults.clear();
-
     // A holder must reach a server that has lost its key.
-    if group != FaultGroup::Replicas || choices.one_in(2) {
-        scenario.command_faults.clear();
+    let keeps_command_faults = group == FaultGroup::Replicas && !choices.one_in(2);
+    if scenario.withholds(Exemption::TwoFailures) {
+        scenario.node_faults.clear();
+        scenario.command_faults.retain(|_| keeps_command_faults);
     }
 
     if group == FaultGroup::Replicas {
@@ -182,9 +181,10 @@ fn restrict_to_group(
         scenario.has_info = deployment != Deployment::Plain || !choices.one_in(4);
     }
 
-    // Behind a plain URL, only a follower without a port is known not to be promoted.
     if group == FaultGroup::Replicas && scenario.has_info && choices.one_in(2) {
-        let has_port = deployment != Deployment::Plain && choices.one_in(2);
+        let lacks_port =
+            deployment == Deployment::Plain && scenario.withholds(Exemption::UnknownFollower);
+        let has_port = !lacks_port && choices.one_in(2);
         scenario.follower = Some(match has_port {
             true => Follower::SlowStandby,
             false => Follower::SlowTool,
@@ -207,7 +207,7 @@ fn behind_one_address(mut scenario: Scenario) -> Scenario {
     scenario
 }
 
-fn client(scenario: &Scenario, workload: Workload, choices: &mut Choices) -> Client {
+fn client(scenario: &mut Scenario, workload: Workload, choices: &mut Choices) -> Client {
     let farthest = choices.one_of(&[1, 5, FARTHEST]);
     let mut client = scenario.client(choices, farthest, false);
     client.config = Config::default();
@@ -223,11 +223,11 @@ fn client(scenario: &Scenario, workload: Workload, choices: &mut Choices) -> Cli
         Workload::Queue => choices.within(1..=2),
     };
 
-    // After the loss of the counter, the order of fencing tokens rests on the clocks.
-    client.clock_ahead = 0;
+    if client.clock_ahead > 0 && scenario.withholds(Exemption::LostCounter) {
+        client.clock_ahead = 0;
+    }
 
-    // No protection covers the connections of the user.
-    if client.connection == ConnectionKind::Own {
+    if client.connection == ConnectionKind::Own && scenario.withholds(Exemption::OwnConnection) {
         client.connection = ConnectionKind::Stream;
     }
     client

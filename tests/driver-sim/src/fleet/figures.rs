@@ -2,6 +2,7 @@
 
 use super::plan::{Call, Event, Plan};
 use crate::choices::Millis;
+use crate::exemptions::Exemption;
 use crate::seeds::variable;
 use crate::world::state::State;
 
@@ -39,7 +40,7 @@ impl Figures {
         let during = &self.seconds[..plan.seconds as usize];
         let (disturbed, calm) = self
             .seconds
-            .split_at((plan.seconds + plan.recovery_seconds()) as usize);
+            .split_at((plan.seconds + plan.recovery_seconds().total()) as usize);
 
         let lost = plan.managers - calm.last().unwrap().held;
         let recovery = self.recovery();
@@ -49,48 +50,49 @@ impl Figures {
             sum(disturbed, |it| it.deletes),
             sum(disturbed, |it| it.acquires),
         );
-        let connections = ratio(
-            sum(disturbed, |it| it.connections),
-            plan.managers * plan.nodes as u64,
-        );
+        let connections = sum(disturbed, |it| it.connections);
         let completed = ratio(
             sum(calm, |it| it.completed),
             plan.ordinary_rate() * calm.len() as u64,
         );
 
-        let takes_leases = !matches!(plan.call, Call::Holder | Call::Probe | Call::Queue);
-        let is_back = recovery <= plan.recovery_seconds();
-        let has_few_connections = connections <= plan.most_connections();
-        let checks = [
-            ("held", lost == 0 || plan.event == Event::Partition),
-            ("recovery", is_back || plan.may_not_recover()),
-            ("leftover", old_keys == 0),
-            ("workers", plan.call != Call::Queue || completed >= 0.8),
-            (
-                "share",
-                plan.least_share().is_none_or(|least| share >= least),
-            ),
-            (
-                "deletes",
-                !takes_leases || plan.is_undersized() || deletes <= 2.0,
-            ),
-            ("connections", has_few_connections || plan.may_not_recover()),
-        ];
-        let failed: Vec<_> = checks
-            .iter()
-            .filter(|(_, holds)| !holds)
-            .map(|(name, _)| *name)
-            .collect();
-
-        println!(
+        let figures = format!(
             "{plan}: lost {lost}, back after {recovery} s, share {share:.2}, deletes {deletes:.1}, \
-             connections {connections:.1}, old keys {old_keys}, failed {failed:?}"
+             connections {:.1}, old keys {old_keys}",
+            ratio(connections, plan.managers * plan.nodes as u64)
         );
-        if !failed.is_empty() || variable("REDLOCK_SERIES").is_some() {
-            self.print_series();
+        println!("{figures}");
+        let message = format_args!("{figures}");
+
+        let partition = (Exemption::Outage, plan.event == Event::Partition);
+        state.require_unless("held", lost == 0, &[partition], message);
+        state.require("leftover", old_keys == 0, message);
+
+        let bounded = [
+            ("recovery", recovery, plan.recovery_seconds()),
+            ("connections", connections, plan.most_connections()),
+        ];
+        for (check, value, mut bound) in bounded {
+            if plan.may_not_recover() {
+                bound.allow(Exemption::ColdStartBehindSidecars, u64::from(u32::MAX));
+            }
+            state.require_within(check, value, &bound, message);
         }
-        if let Some(check) = failed.first() {
-            state.require(check, false, format_args!("{plan} fails {failed:?}"));
+
+        if let Some(least) = plan.least_share() {
+            state.require("share", share >= least, message);
+        }
+        match plan.call {
+            Call::Queue => state.require("workers", completed >= 0.8, message),
+            Call::Holder | Call::Probe => {}
+            Call::TryAcquire | Call::Acquire | Call::AcquireWithin | Call::BesideStandbys => {
+                let undersized = (Exemption::UndersizedServer, plan.is_undersized());
+                state.require_unless("deletes", deletes <= 2.0, &[undersized], message);
+            }
+        }
+
+        if state.report.violation.is_some() || variable("REDLOCK_SERIES").is_some() {
+            self.print_series();
         }
     }
 

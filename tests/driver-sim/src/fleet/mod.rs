@@ -8,9 +8,10 @@ mod service;
 
 use self::plan::{Call, Event, Plan};
 use crate::choices::Choices;
+use crate::exemptions::{Exemption, tests};
 use crate::run::simulate;
 use crate::scenario::ConnectionKind;
-use crate::seeds::{run_seeds, size, variable};
+use crate::seeds::{require_used_exemptions, run_seeds, size, variable};
 use crate::world::state::Report;
 
 #[test]
@@ -49,10 +50,13 @@ fn thousand_managers_recover_from_a_stall() {
 
 #[test]
 fn thousand_managers_on_a_small_server_recover_later() {
-    check(Plan {
-        managers: 1_000,
-        ..Plan::STALL
-    });
+    check_exempt(
+        tests::SMALL_SERVER,
+        Plan {
+            managers: 1_000,
+            ..Plan::STALL
+        },
+    );
 }
 
 #[test]
@@ -87,6 +91,23 @@ fn workers_recover_from_a_cold_start() {
         seconds: 0,
         ..Plan::STALL
     });
+}
+
+#[test]
+fn workers_recover_from_a_long_stall() {
+    // This fleet is too small to be scaled down.
+    let plan = Plan {
+        managers: 20,
+        call: Call::Queue,
+        capacity: 200,
+        load: 23,
+        seconds: 10,
+        ..Plan::STALL
+    };
+
+    let report = run(plan, Choices::new(0), false);
+    assert_eq!(report.violation, None);
+    require_used_exemptions(tests::STALLED_WORKERS, &report.tally);
 }
 
 #[test]
@@ -206,11 +227,45 @@ fn replaces_connections_that_die_silently() {
     });
 }
 
-/// Runs a fixed case. Only a long run has its full size.
-fn check(plan: Plan) {
-    let divisor = variable("REDLOCK_FLEET_DIVISOR").unwrap_or_else(|| size(10, 1));
-    let report = run(plan.divided_by(divisor), Choices::new(0), false);
+/// Returns whether a fleet behind sidecars misses its bounds after a cold start.
+pub(crate) fn fails_behind_sidecars() -> bool {
+    let plan = Plan {
+        managers: 90,
+        capacity: 100,
+        load: 40,
+        connection: ConnectionKind::Multiplexed,
+        has_sidecar: true,
+        event: Event::ColdStart,
+        seconds: 0,
+        ..Plan::STALL
+    };
+
+    let report = run(plan, Choices::new(0), false);
     assert_eq!(report.violation, None);
+    report.tally.has_used(Exemption::ColdStartBehindSidecars)
+}
+
+fn check(plan: Plan) {
+    assert_eq!(run_fixed(plan).violation, None);
+}
+
+/// Checks a fixed case that needs the exemptions of this test at its full size.
+fn check_exempt(test: &str, plan: Plan) {
+    let report = run_fixed(plan);
+    assert_eq!(report.violation, None);
+
+    if divisor() == 1 {
+        require_used_exemptions(test, &report.tally);
+    }
+}
+
+fn run_fixed(plan: Plan) -> Report {
+    run(plan.divided_by(divisor()), Choices::new(0), false)
+}
+
+/// Returns by how much a fixed case is scaled down. Only a long run has its full size.
+fn divisor() -> u64 {
+    variable("REDLOCK_FLEET_DIVISOR").unwrap_or_else(|| size(10, 1))
 }
 
 fn run(plan: Plan, choices: Choices, traces: bool) -> Report {

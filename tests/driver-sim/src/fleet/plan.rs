@@ -2,8 +2,10 @@
 
 use std::fmt;
 
+use crate::checks::verdict::Bound;
 use crate::choices::{Choices, Millis};
 use crate::coverage::listed;
+use crate::exemptions::Exemption;
 use crate::scenario::{ConnectionKind, Scenario};
 use crate::several::setup::calm_scenario;
 
@@ -194,44 +196,53 @@ impl Plan {
     }
 
     /// Returns whether the server may fall behind again and again, as `docs/operations/overload.md` says.
-    /// Then only the leases and the keys are checked.
     pub(super) fn may_not_recover(&self) -> bool {
         self.is_largest_behind_sidecars() && self.event == Event::ColdStart
     }
 
     /// Returns how long after the end of the event the ordinary rate must be back.
-    pub(super) const fn recovery_seconds(&self) -> u64 {
+    pub(super) fn recovery_seconds(&self) -> Bound {
         let starts_workers = matches!((self.call, self.event), (Call::Queue, Event::ColdStart));
+        let mut bound = Bound::new(10);
 
-        match self.connection {
+        if self.is_undersized() {
+            let more = match self.connection {
+                // The backlog grows until the second round of late replies.
+                ConnectionKind::Own => 13,
+                // Clients cannot see what a dial costs there, so the largest fleets may relapse once.
+                _ if self.is_largest_behind_sidecars() => 35,
+                // Each holder dials a silent server every 1.4 s, because that may have restarted.
+                ConnectionKind::Stream | ConnectionKind::Multiplexed => 15,
+            };
+            bound.allow(Exemption::UndersizedServer, more);
+        } else if starts_workers {
             // Once the workers have caught up, they all join the line and send its script, which
             // fails calls for a second. The holders' dials during the start leave them more items.
-            _ if starts_workers && !self.is_undersized() => 15,
-            _ if !self.is_undersized() => 10,
-            // The backlog grows until the second round of late replies.
-            ConnectionKind::Own => 23,
-            // Clients cannot see what a dial costs there, so the largest fleets may relapse once.
-            _ if self.is_largest_behind_sidecars() => 45,
-            // Each holder dials a silent server every 1.4 s, because that may have restarted.
-            ConnectionKind::Stream | ConnectionKind::Multiplexed => 25,
+            bound.allow(Exemption::QueueWorkers, 5);
         }
+        bound
     }
 
-    /// Returns how many connections a manager may open to a server, until the rate must be back.
-    pub(super) fn most_connections(&self) -> f64 {
-        const ORDINARY_BOUND: f64 = 10.0;
+    /// Returns how many connections the fleet may open, until the rate must be back.
+    pub(super) fn most_connections(&self) -> Bound {
+        const FOR_EACH_MANAGER: f64 = 10.0;
         const MARGIN: f64 = 1.1;
 
         // A queue has a connection of its own. Beside that, each holder dials a silent server every
         // 1.4 s, because that may have restarted. These are the highest figures of a long run.
-        let measured = match (self.call, self.event) {
+        let of_workers = match (self.call, self.event) {
             // That is 10.1 in a stall of 7 s, and 11.4 in one of 8 s.
             (Call::Queue, Event::Stall) => 1.0 + 1.3 * self.seconds as f64,
             // The texts of the workers' scripts keep the server behind for about 6 s.
             (Call::Queue, Event::ColdStart) => 11.7,
-            _ => return ORDINARY_BOUND,
+            _ => 0.0,
         };
-        ORDINARY_BOUND.max(MARGIN * measured)
+
+        let of_fleet = |each: f64| (each * (self.managers * self.nodes as u64) as f64) as u64;
+        let mut bound = Bound::new(of_fleet(FOR_EACH_MANAGER));
+        let more = of_fleet(MARGIN * of_workers).saturating_sub(bound.total());
+        bound.allow(Exemption::QueueWorkers, more);
+        bound
     }
 
     /// Returns which share of the capacity must be served during the event, if that is a peak.

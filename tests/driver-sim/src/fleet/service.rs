@@ -26,7 +26,7 @@ pub(super) async fn play(plan: Plan, world: World, choices: Choices) {
 
     // In a long run, this outlasts the leases that were not renewed since the event, and two
     // lifetimes of the connections that were opened in it.
-    let tail = size(plan.recovery_seconds() + 5, 60);
+    let tail = size(plan.recovery_seconds().total() + 5, 60);
     seconds.extend(service.offer(plan.ordinary_rate(), tail).await);
 
     count_commands(&world.state(), begun_at, &mut seconds);
@@ -87,7 +87,7 @@ impl Service {
 
         for node in 0..self.plan.nodes {
             let end = state.now + span;
-            state.disturb_node(node, end + self.plan.recovery_seconds() * 1_000);
+            state.disturb_node(node, end + self.plan.recovery_seconds().total() * 1_000);
 
             match self.plan.event {
                 Event::Stall => state.freeze(node, span),

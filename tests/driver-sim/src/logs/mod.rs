@@ -1,6 +1,7 @@
 //! At INFO and above, the log has the first failure and each other cause, and does not grow with the
 //! length of an outage.
 
+mod protections;
 mod recorder;
 mod uses;
 

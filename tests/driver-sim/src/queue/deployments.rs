@@ -4,6 +4,7 @@ use futures_util::future::join;
 use redlock_claims::Claims;
 
 use super::{phases, random_scenario};
+use crate::checks::verdict::Bound;
 use crate::choices::duration;
 use crate::defaults::Deployment;
 use crate::run::simulate;
@@ -55,11 +56,11 @@ async fn wait_for_item_that_is_due_later(world: &World) {
         world.now() + delay
     };
     let (claim, due_at) = join(queue.claim_within(duration(60_000)), add).await;
-    let late_by = world.state().undelayed_since(due_at);
-    world.state().require(
-        "due",
-        late_by <= 2 * timeout,
-        format_args!("an item is {late_by} ms late"),
-    );
+    let mut bound = Bound::new(2 * timeout);
+    world.state().delays[0].widen(&mut bound, due_at);
+    let late_by = world.now().saturating_sub(due_at);
+    world
+        .state()
+        .require_within("due", late_by, &bound, format_args!("an item is late"));
     claim.unwrap().expect("an item").complete().await.unwrap();
 }

@@ -11,8 +11,10 @@ use redlock_claims::{Claims, Counts};
 use redlock_core::{Config, Renewal};
 
 use self::worker::{HeldBack, Ledger, Worker};
+use crate::checks::verdict::Bound;
 use crate::choices::{Choices, duration};
 use crate::defaults::{self, Deployment, Workload};
+use crate::exemptions::{Exemption, tests};
 use crate::run::{check_no_leak, end_faults, simulate};
 use crate::scenario::{CommandFault, Feature, NodeFault, Scenario};
 use crate::seeds::run_seeds;
@@ -27,7 +29,7 @@ fn queue_passes_all_checks() {
     let scripts = SCRIPTS.iter().map(|script| &*script.name).chain(JOINED);
     let held_back = HeldBack::ALL.iter().map(|it| it.name());
     run_seeds(
-        "queue",
+        tests::QUEUE,
         run,
         200,
         scripts
@@ -70,9 +72,7 @@ fn scenario(seed: u64, choices: &mut Choices) -> Scenario {
         scenario.focus,
     ) = (1, true, None, None);
     scenario.faulty_nodes.retain(|node| *node == 0);
-    scenario
-        .node_faults
-        .retain(|fault| *fault != NodeFault::RestartEmpty);
+    scenario.withhold_fault(NodeFault::RestartEmpty, Exemption::TwoFailures);
     for client in &mut scenario.clients {
         let settings = Config::builder()
             .ttl(duration(scenario.ttl))
@@ -104,9 +104,14 @@ async fn phases(world: World, mut choices: Choices) {
         let state = world.state();
         state.closed_at[client].is_some() && state.has_used_former(client)
     });
-    world.state().require(
+    let exemptions = [
+        (Exemption::Outage, has_had_faults),
+        (Exemption::LostRelease, has_closed_at_former),
+    ];
+    world.state().require_unless(
         "leftover",
-        has_had_faults || has_closed_at_former || counts.claimed == 0,
+        counts.claimed == 0,
+        &exemptions,
         format_args!("{counts:?}"),
     );
 
@@ -124,14 +129,10 @@ async fn phases(world: World, mut choices: Choices) {
         ready + later + claimed + failed == 0,
         format_args!("{counts:?}"),
     );
-    let mut lost = ledger.lock().unwrap().lost();
-    lost.retain(|(id, _)| !world.state().servers[0].queue.deletable.contains(id));
-    let has_lost_data = world.state().has_lost_data();
-    world.state().require(
-        "loss",
-        lost.is_empty() || has_lost_data,
-        format_args!("no worker has completed {lost:?}"),
-    );
+    ledger
+        .lock()
+        .unwrap()
+        .check_no_item_is_lost(&mut world.state());
 
     open.truncate(8);
     wake(&world, &open).await;
@@ -223,10 +224,19 @@ async fn wake(world: &World, workers: &[Worker]) {
     };
     let (_, added_at) = futures_util::future::join(join_all(wait), add).await;
     // A worker on a connection of the user's looks after each retry delay.
-    let took = world.state().undelayed_since(added_at);
-    world.state().require(
+    let mut bound = Bound::new((3 + workers.len() as u64) * timeout);
+    let mut state = world.state();
+    let delays = workers.iter().map(|worker| &state.delays[worker.client]);
+    delays
+        .max_by_key(|it| it.until())
+        .unwrap()
+        .widen(&mut bound, added_at);
+
+    let took = state.now - added_at;
+    state.require_within(
         "wake",
-        took <= (3 + workers.len() as u64) * timeout,
-        format_args!("it took {took} ms"),
+        took,
+        &bound,
+        format_args!("idle workers get their items late"),
     );
 }

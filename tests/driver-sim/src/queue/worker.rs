@@ -7,12 +7,15 @@ use futures_util::future::join_all;
 use redlock_claims::{Claim, Claims, Error};
 
 use super::ATTEMPTS;
+use crate::checks::verdict::Bound;
 use crate::choices::{Choices, Millis, duration};
 use crate::coverage::listed;
+use crate::exemptions::Exemption;
 use crate::overload::REFUSAL;
 use crate::scenario::Feature;
 use crate::world::handle::{World, pause};
 use crate::world::runtime::Simulated;
+
 use crate::world::state::State;
 
 listed! {
@@ -37,10 +40,10 @@ pub(super) struct Ledger {
     clears: bool,
     updated: BTreeSet<String>,
     removed: BTreeSet<String>,
-    /// The versions whose add or update was `Ok`.
-    stored: BTreeSet<Version>,
-    /// The versions for which a worker has called `complete`, and whether that was `Ok`.
-    completed: BTreeMap<Version, bool>,
+    /// The versions whose add or update was `Ok`, and when that call began.
+    stored: BTreeMap<Version, Millis>,
+    /// The versions for which a worker has called `complete`, and when the last call began that was `Ok`.
+    completed: BTreeMap<Version, Option<Millis>>,
     fencing: BTreeMap<String, u64>,
     /// For each client, until when each of its claims can have an attempt in flight.
     claims: BTreeMap<usize, Vec<Millis>>,
@@ -68,18 +71,21 @@ impl Ledger {
         claims.len() - 1
     }
 
-    /// Returns the versions that were stored, and neither completed, replaced by a completed one, nor removed.
-    pub(super) fn lost(&self) -> Vec<Version> {
-        let is_done = |(id, payload): &Version| {
-            self.clears
+    /// Checks that each version that was stored is completed, replaced by a completed one, or deleted.
+    pub(super) fn check_no_item_is_lost(&self, state: &mut State) {
+        for (version @ (id, payload), begun) in &self.stored {
+            let is_deleted = self.clears
                 || self.removed.contains(id)
-                || (*payload..=1).any(|newer| self.completed.contains_key(&(id.clone(), newer)))
-        };
-        self.stored
-            .iter()
-            .filter(|version| !is_done(version))
-            .cloned()
-            .collect()
+                || state.servers[0].queue.deletable.contains(id);
+            if is_deleted {
+                continue;
+            }
+
+            let is_done = (*payload..=1).any(|it| self.completed.contains_key(&(id.clone(), it)));
+            let crash = (Exemption::CrashOfQueue, state.has_lost_data_since(*begun));
+            let message = format_args!("no worker has completed {version:?}");
+            state.require_unless("loss", is_done, &[crash], message);
+        }
     }
 }
 
@@ -177,12 +183,13 @@ impl Worker {
     async fn add_in(&self, delay: Millis) {
         self.ledger().ids += 1;
         let (id, timeout) = (self.ledger().ids.to_string(), self.world.scenario.timeout);
+        let begun = self.world.now();
         if self
             .call("add", timeout, self.queue.add_in(duration(delay), &id, [0]))
             .await
             .is_some()
         {
-            self.ledger().stored.insert((id, 0));
+            self.ledger().stored.insert((id, 0), begun);
         }
     }
 
@@ -197,8 +204,11 @@ impl Worker {
                 .into_iter()
                 .collect::<Result<Vec<_>, _>>()
         };
+        let begun = self.world.now();
         if self.call("add_many", timeout, add).await.is_some() {
-            self.ledger().stored.extend(items.map(|(id, _)| (id, 0)));
+            self.ledger()
+                .stored
+                .extend(items.map(|(id, _)| ((id, 0), begun)));
         }
     }
 
@@ -222,13 +232,14 @@ impl Worker {
             self.ledger().updated.insert(id.clone()),
             self.world.scenario.timeout,
         );
+        let begun = self.world.now();
         if is_first
             && self
                 .call("update", timeout, self.queue.add_or_update(&id, [1]))
                 .await
                 .is_some()
         {
-            self.ledger().stored.insert((id, 1));
+            self.ledger().stored.insert((id, 1), begun);
         }
     }
 
@@ -276,19 +287,16 @@ impl Worker {
         let (version, begun) = (version(&claim), self.world.now());
         self.ledger().completed.entry(version.clone()).or_default();
         let completed = claim.complete().await;
-        let is_second = completed.is_ok()
-            && self.ledger().completed.insert(version.clone(), true) == Some(true);
+
         let mut state = self.world.state();
         state.note(format_args!(
             "client {}: complete of {version:?} = {completed:?}",
             self.client
         ));
-        let may_repeat = may_repeat(&state, &version);
-        state.require(
-            "once",
-            !is_second || may_repeat,
-            format_args!("{version:?} is completed twice"),
-        );
+        if completed.is_ok() {
+            let earlier = self.ledger().completed.insert(version.clone(), Some(begun));
+            check_once(&mut state, &version, earlier.flatten());
+        }
         state.check_write_duration(
             self.client,
             "complete",
@@ -326,31 +334,45 @@ impl Worker {
         } else {
             0
         };
-        let longest = state.with_wait_for_leader(client, begun, bound + wait);
+        let mut longest = Bound::new(bound);
+        longest.allow(Exemption::FullWindow, wait);
+        // With `replicas`, a claim that fails soon after a failover begins again for 30 s.
+        let needs_replicas = state.scenario.clients[client].config.replicas() > 0;
+        let follows_failover = state.failovers > 0 && begun < state.delays[client].until();
+        if may_lack_room && needs_replicas && follows_failover && !has_limit {
+            longest.allow(Exemption::SentinelFailover, 30_000);
+        }
+
         if has_limit {
-            state.check_duration(client, name, begun, bound + wait);
+            state.check_duration(client, name, begun, longest);
         } else {
+            state.allow_wait_for_leader(client, begun, &mut longest);
             state.check_write_duration(client, name, begun, longest);
         }
         if may_lack_room && state.now > begun + bound + wait / 4 {
             state.count(HeldBack::Delayed.name());
         }
 
-        if let Err(error) = &result {
-            if claim.is_some() && error.to_string().contains(REFUSAL) {
-                state.count(HeldBack::Refused.name());
-                state.require("refusal", may_lack_room, format_args!("{text}"));
-            }
-
-            // The bound of such a call is its limit and one operation timeout.
-            let is_at_limit = has_limit && state.now + self.world.scenario.timeout >= begun + bound;
-            let is_unconfirmed = is_at_limit && begun < state.unconfirmed_until;
-
-            let has_fault = is_unconfirmed || state.is_disturbed(client, 0, begun);
-            let has_reason =
-                state.closed_at[client].is_some() || (error.is_transient() && has_fault);
-            state.require("error", has_reason, format_args!("{text}"));
+        let error = result.as_ref().err();
+        if claim.is_some() && error.is_some_and(|it| it.to_string().contains(REFUSAL)) {
+            state.count(HeldBack::Refused.name());
+            state.require("refusal", may_lack_room, format_args!("{text}"));
         }
+
+        // The bound of a call with a limit is that limit and one operation timeout.
+        let is_at_limit = has_limit && state.now + self.world.scenario.timeout >= begun + bound;
+        let is_unconfirmed = is_at_limit && state.has_late_replica(client, begun);
+        let may_be_fault = error.is_none_or(Error::is_transient);
+        let exemptions = [
+            (
+                Exemption::Outage,
+                may_be_fault && state.is_disturbed(client, 0, begun),
+            ),
+            (Exemption::LateReplica, may_be_fault && is_unconfirmed),
+        ];
+
+        let is_right = error.is_none() || state.closed_at[client].is_some();
+        state.require_unless("error", is_right, &exemptions, format_args!("{text}"));
         result.ok()
     }
 
@@ -367,12 +389,10 @@ impl Worker {
             before < Some(fence),
             format_args!("{version:?}: {fence} after {before:?}"),
         );
-        let is_done = ledger.completed.get(&version) == Some(&true);
-        let may_repeat = may_repeat(&state, &version);
-        state.require(
-            "once",
-            !is_done || may_repeat,
-            format_args!("{version:?} was completed, and is handed out again"),
+        check_once(
+            &mut state,
+            &version,
+            ledger.completed.get(&version).copied().flatten(),
         );
         state.require(
             "attempts",
@@ -400,10 +420,17 @@ impl Worker {
     }
 }
 
-/// Returns whether a completed version may be handed out again: after a crash, or because its add
-/// was sent again in a failover.
-fn may_repeat(state: &State, (id, _): &Version) -> bool {
-    state.has_lost_data() || state.servers[0].queue.sent_twice.contains(id)
+/// Checks that a version which is handed out or completed has not been completed before.
+fn check_once(state: &mut State, version: &Version, completed_at: Option<Millis>) {
+    let is_undone = completed_at.is_some_and(|at| state.has_lost_data_since(at));
+    let is_sent_twice = state.servers[0].queue.sent_twice.contains(&version.0);
+    let exemptions = [
+        (Exemption::CrashOfQueue, is_undone),
+        (Exemption::RepeatedAdd, is_sent_twice),
+    ];
+
+    let message = format_args!("{version:?} was completed at {completed_at:?}, and comes again");
+    state.require_unless("once", completed_at.is_none(), &exemptions, message);
 }
 
 fn version(claim: &Claim<Simulated>) -> Version {

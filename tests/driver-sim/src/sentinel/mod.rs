@@ -3,7 +3,7 @@
 mod evidence;
 mod fixed;
 mod history;
-mod operations;
+pub(crate) mod operations;
 mod probes;
 
 use std::iter::repeat_with;
@@ -12,6 +12,7 @@ use self::operations::{Deployment, Operation};
 use crate::choices::Choices;
 use crate::coverage::Situation;
 use crate::defaults::{self, Workload};
+use crate::exemptions::{Exemption, tests};
 use crate::run::{self, simulate};
 use crate::scenario::{CommandFault, ConnectionKind, NodeFault, Scenario};
 use crate::seeds::run_seeds;
@@ -29,7 +30,7 @@ fn random_calls_pass_all_checks() {
     let faults = CommandFault::ALL.iter().map(|fault| fault.name());
     let failovers = [Operation::Planned, Operation::PlannedWithBlockedClients].map(Operation::name);
     run_seeds(
-        "sentinel-calls",
+        tests::SENTINEL_CALLS,
         run,
         100,
         faults
@@ -66,9 +67,7 @@ pub(crate) fn behind_sentinels(
     scenario.nodes = 1;
     scenario.faulty_nodes.retain(|node| *node == 0);
     // A replica would copy the empty primary.
-    scenario
-        .node_faults
-        .retain(|fault| *fault != NodeFault::RestartEmpty);
+    scenario.withhold_fault(NodeFault::RestartEmpty, Exemption::TwoFailures);
     // Idle clients ask each sentinel once a second, which makes a run with many of them expensive.
     scenario.clients.truncate(4);
     // An operation may need connections to a sentinel, to those that it names, and to the primary.
@@ -84,10 +83,10 @@ pub(crate) fn behind_sentinels(
     scenario
 }
 
-/// Plays the first failover of a run, which loses the writes that no replica has confirmed.
-pub(crate) async fn replace_frozen_primary(world: &World, choices: &mut Choices) {
+/// Plays the first failover of a run.
+pub(crate) async fn fail_over(world: &World, operation: Operation, choices: &mut Choices) {
     let mut deployment = Deployment::new(world, 0);
-    deployment.play(Operation::FrozenPrimary, choices).await;
+    deployment.play(operation, choices).await;
     deployment.tidy_up().await;
 }
 

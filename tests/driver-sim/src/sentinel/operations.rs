@@ -2,6 +2,7 @@
 
 use crate::choices::{Choices, Millis};
 use crate::coverage::listed;
+use crate::exemptions::Exemption;
 use crate::scenario::NodeFault;
 use crate::world::handle::{World, pause};
 use crate::world::sentinel::SENTINELS;
@@ -166,10 +167,10 @@ impl Deployment {
             _ => choices.within(0..=100),
         };
         // If the primary fails meanwhile, `acquire` takes that for a part of the failover, and waits.
-        {
-            let mut state = world.state();
-            state.delayed_until = state.delayed_until.max(state.now + until_elected);
-        }
+        let elected_at = world.now() + until_elected;
+        world
+            .state()
+            .delay_all_clients(Exemption::SentinelFailover, elected_at);
         pause(until_elected).await;
         let until_named = if operation == Operation::SlowPromotion {
             6_000

@@ -10,6 +10,7 @@ use super::behind_sentinels;
 use super::operations::{Deployment, Operation};
 use crate::choices::{Choices, Millis, duration};
 use crate::clients::recovery::hand_over;
+use crate::exemptions::Exemption;
 use crate::run::{check_no_leak, simulate};
 use crate::scenario::Scenario;
 use crate::seeds::run_seeds;
@@ -142,6 +143,7 @@ async fn phases(world: World, mut choices: Choices, seed: u64, has_distant: bool
                 operation,
                 Operation::PlannedWithSilentSentinel | Operation::LeaderDies
             );
+        let awaits_replica = awaits_replica && world.state().withholds(Exemption::MissingSentinel);
         if awaits_replica {
             deployment.tidy_up().await;
         }
@@ -171,7 +173,9 @@ async fn phases(world: World, mut choices: Choices, seed: u64, has_distant: bool
     // After an attempt that has failed in an outage, the standby watches the key only from its
     // next attempt on.
     let standby_failed_at = shared.lock().unwrap().standby_failed_at;
-    if let Some(failed_at) = standby_failed_at {
+    if let Some(failed_at) = standby_failed_at
+        && world.state().withholds(Exemption::Outage)
+    {
         world.count("a pause for the standby");
         let next_attempt_by = failed_at + STANDBY_DELAY * 3 / 2;
         pause(next_attempt_by.saturating_sub(world.now())).await;
@@ -190,12 +194,14 @@ async fn phases(world: World, mut choices: Choices, seed: u64, has_distant: bool
         manager.close().await;
     }
     // A process that has ended cannot repeat a release that a frozen primary has not passed on.
-    let job = (!shared.lock().unwrap().has_outage).then_some("job");
-    for resource in ["held", "contended"].into_iter().chain(job) {
+    let has_outage = shared.lock().unwrap().has_outage;
+    for resource in ["held", "contended", "job"] {
         let key = world.state().lock_at(0, resource);
-        world.state().require(
+        let lost = (Exemption::LostRelease, has_outage && resource == "job");
+        world.state().require_unless(
             "leftover",
             key.is_none(),
+            &[lost],
             format_args!("the primary has {resource}"),
         );
     }
@@ -277,23 +283,23 @@ async fn run_short_processes(world: World, shared: Arc<Mutex<Shared>>, mut choic
         let settings = manager
             .lock("job")
             .configure(|it| it.attempts(1).operation_timeout(duration(1_000)));
-        match settings.fencing("job:counter").acquire().await {
-            Ok(lease) => {
-                let token = lease.fencing_token().unwrap().get();
-                world.state().require(
-                    "fencing",
-                    fencing < token,
-                    format_args!("job {token} after {fencing}"),
-                );
-                fencing = token;
-                pause(choices.within(0..=600)).await;
-            }
-            Err(error) => {
-                let has_outage = shared.lock().unwrap().has_outage;
-                world
-                    .state()
-                    .require("job", has_outage, format_args!("{error}"));
-            }
+        let result = settings.fencing("job:counter").acquire().await;
+
+        let outage = (Exemption::Outage, shared.lock().unwrap().has_outage);
+        let error = result.as_ref().err().map(ToString::to_string);
+        world
+            .state()
+            .require_unless("job", error.is_none(), &[outage], format_args!("{error:?}"));
+
+        if let Ok(lease) = result {
+            let token = lease.fencing_token().unwrap().get();
+            world.state().require(
+                "fencing",
+                fencing < token,
+                format_args!("job {token} after {fencing}"),
+            );
+            fencing = token;
+            pause(choices.within(0..=600)).await;
         }
         manager.close().await;
     }

@@ -11,6 +11,7 @@ use redlock_core::Config;
 
 use self::incidents::Incident;
 use crate::choices::Choices;
+use crate::exemptions::tests;
 use crate::run::simulate;
 use crate::scenario::{Client, ConnectionKind, Scenario};
 use crate::seeds::run_seeds;
@@ -20,7 +21,7 @@ use crate::world::state::Report;
 #[test]
 fn slow_incidents_cause_no_outage() {
     run_seeds(
-        "slow",
+        tests::SLOW,
         run,
         8 * Incident::ALL.len() as u64,
         Incident::ALL.iter().map(|incident| incident.name()),

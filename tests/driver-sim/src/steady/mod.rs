@@ -12,6 +12,7 @@ use crate::checks::call::LockKind;
 use crate::choices::{Choices, Millis, duration};
 use crate::clients::caller::Caller;
 use crate::clients::steady::Habit;
+use crate::exemptions::tests;
 use crate::run::{check_after_faults, simulate};
 use crate::scenario::{ConnectionKind, Feature, Scenario};
 use crate::seeds::run_seeds;
@@ -36,7 +37,7 @@ fn steady_users_are_served_for_minutes() {
         .filter(|it| **it != Incident::FastMove)
         .map(|it| it.name());
     run_seeds(
-        "steady-minutes",
+        tests::STEADY,
         |seed, traces| run(seed, traces, 90_000),
         20,
         incidents.chain(used),

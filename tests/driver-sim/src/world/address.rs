@@ -5,13 +5,14 @@
 use redlock_core::{MemoryNode, Token};
 
 use super::history::Role;
-use super::link::{Link, SentCommand};
-use super::protocol::Script;
+use super::link::Link;
+
+use crate::exemptions::Exemption;
+
 use super::replica::ReplicaState;
 use super::sentinel::FORMER;
-use super::state::State;
+use super::state::{RECOVERY, State};
 use crate::choices::Millis;
-use crate::defaults::mixed::Cure;
 
 /// Where the address leads new connections. Open ones stay where they are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,6 +43,9 @@ pub(super) struct Address {
 /// For how long new grants wait after a primary has lost its last replica.
 pub(crate) const PAUSE: Millis = 7_000;
 
+/// The longest time that HAProxy needs with its default checks to accept a promoted replica.
+pub(crate) const SLOWEST_ADDRESS: Millis = 6_000;
+
 /// Questions.
 impl State {
     /// Returns whether this server is a primary that was replaced behind a plain URL.
@@ -59,6 +63,12 @@ impl State {
     pub(crate) fn is_released_at_former(&self, token: Token) -> bool {
         let mut commands = self.history.commands_of(token);
         commands.any(|it| it.role.releases() && self.is_former_behind_address(it.node))
+    }
+
+    /// Returns whether an old primary behind the address has granted this token.
+    pub(crate) fn is_granted_at_former(&self, token: Token) -> bool {
+        let mut grants = self.history.grants(token);
+        grants.any(|it| self.is_former_behind_address(it.node))
     }
 
     /// Returns whether an old primary behind the address has executed an extension of this token.
@@ -90,15 +100,23 @@ impl State {
         })
     }
 
-    /// Returns whether a client is left with an old primary, and two of the three dials of its pause
-    /// have broken. No client can find a primary to which it gets no connection.
-    pub(super) fn is_at_last_redial(&self, client: usize) -> bool {
-        let is_broken_redial = |it: &&Link| {
-            let is_of_pause = self.now < it.opened_at + PAUSE + self.scenario.timeout;
-            it.client == client && is_of_pause && it.is_silent && !it.has_served
+    /// Returns whether a link may be the last one by which a dial can find the current one of two
+    /// primaries, because another has just had a fault.
+    pub(super) fn is_second_fault_of_comparison(&self, link: usize) -> bool {
+        let client = self.links[link].client;
+        let is_of_dial = |it: &Link| {
+            it.client == client
+                && it.server == 0
+                && !it.has_served
+                && self.now < it.opened_at + RECOVERY
         };
-        self.is_connected_to_former(client)
-            && self.links.iter().filter(is_broken_redial).count() >= 2
+        if self.address.routing != Routing::Both || !is_of_dial(&self.links[link]) {
+            return false;
+        }
+
+        self.links
+            .iter()
+            .any(|it| is_of_dial(it) && it.faulty_until.is_some())
     }
 
     /// Returns whether a client has read from a server that is not the current primary within a pause.
@@ -159,11 +177,8 @@ impl State {
 
         for number in 0..self.links.len() {
             let link = &self.links[number];
-            if link.server == 0
-                && link.has_served
-                && link.kind.has_timeout()
-                && !link.has_seen_replica
-            {
+            let is_in_use = link.server == 0 && link.has_served && link.kind.has_timeout();
+            if is_in_use && !link.has_seen_replica && self.withholds(Exemption::UnseenReplica) {
                 self.cut(number);
             }
         }
@@ -214,32 +229,6 @@ impl State {
         self.servers[FORMER].ids.become_replica();
         self.demote_without_closing();
         self.set_routing(routing);
-    }
-
-    /// Keeps an extension that an old primary has executed, in a run without the cure for that.
-    pub(super) fn note_unconfirmed_extension(&mut self, link: usize, command: &SentCommand) {
-        let is_needed = self.scenario.lacks == Some(Cure::NoResentExtension);
-        if is_needed
-            && self.is_former_behind_address(self.links[link].server)
-            && Script::of(&command.words) == Some(Script::Extend)
-        {
-            self.links[link]
-                .unconfirmed_extensions
-                .push(command.clone());
-        }
-    }
-
-    /// Executes those extensions at the current primary, as a client would that sends them again
-    /// when it gives up their link.
-    pub(super) fn resend_extensions(&mut self, link: usize) {
-        let client = self.links[link].client;
-        for command in std::mem::take(&mut self.links[link].unconfirmed_extensions) {
-            let is_current = |it: &Link| it.client == client && it.server == 0;
-            if let Some(current) = self.links.iter().rposition(is_current) {
-                self.execute(current, &command);
-                self.links[current].has_written = false;
-            }
-        }
     }
 
     /// Crashes the primary. The address refuses connections until this time.

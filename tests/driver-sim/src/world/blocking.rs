@@ -9,6 +9,7 @@ use tokio::time::sleep_until;
 use super::handle::World;
 use super::state::State;
 use crate::choices::{Millis, duration};
+use crate::exemptions::Exemption;
 
 /// How much later than the others a task may go on.
 const LONGEST_LAG: Millis = 80;
@@ -57,7 +58,7 @@ impl State {
         ));
         self.blocked_until[client] = until;
         self.faults_end_at = self.faults_end_at.max(until + LONGEST_LAG);
-        self.delayed_until = self.delayed_until.max(until + LONGEST_LAG);
+        self.delays[client].expect(Exemption::BlockedClient, until + LONGEST_LAG);
         (0..self.scenario.nodes).for_each(|node| self.disturb(client, node, until + LONGEST_LAG));
     }
 }

@@ -4,6 +4,7 @@ use redlock_core::Pttl;
 
 use super::state::State;
 use crate::defaults::faults::GUARD;
+use crate::exemptions::Exemption;
 
 /// The memory of a server. By default it has no limit.
 #[derive(Default)]
@@ -65,11 +66,15 @@ impl State {
     /// as for a restart guard.
     pub(super) fn on_evictions_reported(&mut self, link: usize) {
         let link = &mut self.links[link];
+        let client = link.client;
         let count = self.servers[link.server].cache.evicted_keys;
         let is_new = count > std::mem::replace(&mut link.reported_evictions, count);
 
         if is_new {
-            self.expect_delays(self.now + GUARD + self.scenario.timeout);
+            let until = self.now + GUARD + self.scenario.timeout;
+            self.delays[client].expect(Exemption::Guard, until);
+            self.trouble(until);
+            self.review_waits();
         }
     }
 

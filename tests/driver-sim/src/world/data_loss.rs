@@ -14,8 +14,8 @@ use crate::scenario::COUNTER;
 pub(super) struct Disk {
     keys: MemoryNode,
     saved_at: Millis,
-    /// Whether the server has ever started from its disk.
-    is_loaded: bool,
+    /// When the server has last crashed, and so gone back to these keys.
+    loaded_at: Option<Millis>,
 }
 
 impl Disk {
@@ -25,8 +25,8 @@ impl Disk {
     }
 
     /// Returns the keys, and when they were saved.
-    fn load(&mut self) -> (MemoryNode, Millis) {
-        self.is_loaded = true;
+    fn load(&mut self, now: Millis) -> (MemoryNode, Millis) {
+        self.loaded_at = Some(now);
         (self.keys.clone(), self.saved_at)
     }
 }
@@ -61,7 +61,7 @@ impl State {
         self.note(format_args!("FAULT node {server} crashes until {end}"));
 
         let node = self.node_of(server);
-        let (keys, saved_at) = self.servers[server].disk.load();
+        let (keys, saved_at) = self.servers[server].disk.load(self.now);
         self.replace_keys(node, keys);
         self.lose_writes_since(node, saved_at);
 
@@ -98,9 +98,11 @@ impl State {
         self.on_keys_lost(server);
     }
 
-    /// Returns whether a server has started without some of its writes.
-    pub(crate) fn has_lost_data(&self) -> bool {
-        self.servers.iter().any(|server| server.disk.is_loaded)
+    /// Returns whether a server has crashed from this time on, and has started without some of its writes.
+    pub(crate) fn has_lost_data_since(&self, since: Millis) -> bool {
+        self.servers
+            .iter()
+            .any(|server| server.disk.loaded_at >= Some(since))
     }
 
     /// Gives a node other keys, within the same run.

@@ -29,8 +29,14 @@ pub(crate) struct History {
     pub(crate) writes_at_replicas: Vec<(Millis, Vec<String>)>,
     /// When a server has last executed `FLUSHDB`.
     pub(crate) flushed_at: Option<Millis>,
-    /// The fencing token of the last holder of each resource.
-    pub(crate) fencing: BTreeMap<Arc<str>, u64>,
+    /// When a replica was last promoted that clients had gone on without.
+    pub(crate) late_replica_promoted_at: Option<Millis>,
+    /// Until when the fault of a whole node has kept its clients from it.
+    pub(crate) node_fault_until: Millis,
+    /// The key of the counter from which each fenced acquire has asked for its number.
+    pub(crate) counters: BTreeMap<Token, Arc<str>>,
+    /// For each resource and counter, the fencing token of the last holder.
+    pub(crate) fencing: BTreeMap<(Arc<str>, Arc<str>), u64>,
 }
 
 /// A `GET` that a server has executed.

@@ -51,6 +51,7 @@ impl State {
             "server" => self.server_section(server),
             "memory" => self.servers[server].cache.memory_section(),
             "stats" => self.stats_section(server),
+            "replication" if self.servers[server].hides_replicas => String::new(),
             "replication" => self.replication_section(link),
             _ => panic!("the simulated server does not know this section: {section}"),
         });
@@ -80,7 +81,8 @@ impl State {
         };
 
         let id = self.run_id(number);
-        format!("# Server\r\nrun_id:{id}\r\nuptime_in_seconds:{uptime}\r\n")
+        let versions = self.scenario.software().version_fields();
+        format!("# Server\r\n{versions}run_id:{id}\r\nuptime_in_seconds:{uptime}\r\n")
     }
 
     fn stats_section(&self, number: usize) -> String {

@@ -32,8 +32,8 @@ pub(crate) struct Link {
     pub(super) has_served: bool,
     /// Its server has last said that it is a replica.
     pub(super) knows_replica: bool,
-    /// The extensions that it has carried to an old primary, and that no replica has confirmed.
-    pub(super) unconfirmed_extensions: Vec<SentCommand>,
+    /// Set if one of its commands has had a fault: until when that can keep its client from the server.
+    pub(super) faulty_until: Option<Millis>,
     /// When the client has last read bytes from it.
     pub(crate) read_at: Millis,
     /// When the server has last shown that its short guard may not be over.
@@ -123,7 +123,6 @@ impl LinkKind {
     }
 }
 
-#[derive(Clone)]
 pub(super) struct SentCommand {
     pub(super) words: Vec<String>,
     pub(super) written_at: Millis,

@@ -5,7 +5,6 @@ use redlock_tests::harness::bulk;
 
 use super::protocol::{Script, digest};
 use super::state::State;
-use crate::defaults::mixed::Cure;
 
 impl State {
     /// Leaves such a mark with `EVAL`, or reads it with `EVALSHA`.
@@ -19,10 +18,6 @@ impl State {
             server.scripts.push(Script::NamedMark);
             server.marks.clear();
         }
-        if self.scenario.lacks == Some(Cure::GuardAfterPromotion) {
-            server.marks.push(of_promotion.clone());
-        }
-
         let mark = if command == "EVAL" {
             server.marks.push(digest(script));
             digest(script)

@@ -28,4 +28,5 @@ pub(crate) mod sentinel;
 mod server;
 pub(crate) mod slowness;
 mod socket;
+pub(crate) mod software;
 pub(crate) mod state;

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use std::task::Waker;
 
 use redlock_tests::harness::read_request;
@@ -9,9 +10,9 @@ use redlock_tests::harness::read_request;
 use super::digest::Traffic;
 use super::link::{Event, Link, LinkKind, SentCommand};
 use super::protocol::{Readable, Script};
-use super::state::{BACKGROUND_PAUSE, State};
+use super::state::{BACKGROUND_PAUSE, RECOVERY, State};
 use crate::choices::Millis;
-use crate::defaults::gaps::Gap;
+use crate::exemptions::Exemption;
 use crate::scenario::{CommandFault, Focus};
 
 impl State {
@@ -86,10 +87,9 @@ impl State {
         if !self.links[link].is_cut {
             let at = self.next_reply_at(link);
 
-            // A call that has waited for the query of a dial may begin again when a reply to that arrives.
             let contains = |text: &[u8]| bytes.windows(text.len()).any(|part| part == text);
             if contains(b"redlock: open") {
-                self.delayed_until = self.delayed_until.max(at);
+                self.on_dial_step(link, at);
             }
             self.schedule(at, Event::Deliver(link, bytes));
         }
@@ -99,6 +99,15 @@ impl State {
     pub(super) fn cut(&mut self, link: usize) {
         self.links[link].commands.clear();
         self.reset(link);
+    }
+
+    /// Breaks the connections of a server. The replies on their way are lost too.
+    pub(crate) fn lose_replies(&mut self, server: usize) {
+        let links = &self.links;
+        let is_reply = |event: &Event| matches!(event, Event::Deliver(link, _) if links[*link].server == server);
+        self.events.retain(|_, event| !is_reply(event));
+
+        self.cut_all(server);
     }
 
     /// Returns the wakers of the clients that have something to read.
@@ -142,18 +151,24 @@ impl State {
         let fault = self.choose_fault(link, &words);
         if let Some(fault) = fault {
             self.count(fault.name());
+            self.links[link].faulty_until.get_or_insert(0);
             self.note_link(
                 link,
                 format_args!("FAULT {fault:?} at {}", Readable(&words)),
             );
         }
+        self.on_guard_query(link, &words, fault.is_some());
         self.links[link].is_silent |= fault == Some(CommandFault::Silence);
 
         // A write that lacks only its confirmation has the longer limit of a late replica.
-        let is_unanswered = self.links[link].is_silent || fault == Some(CommandFault::LateReply);
+        let is_late = matches!(
+            fault,
+            Some(CommandFault::LateCommand | CommandFault::LateReply)
+        );
+        let is_unanswered = self.links[link].is_silent || is_late;
         let is_confirmation = words[0] == "WAIT" || words == ["INFO", "replication"];
         if is_unanswered && is_confirmation && self.scenario.has_default_settings() {
-            self.unconfirmed_until = self.unconfirmed_until.max(self.now + 1);
+            self.delays[self.links[link].client].expect_late_confirmations(self.now + 1);
         }
 
         if self.links[link].is_silent {
@@ -197,21 +212,18 @@ impl State {
     }
 
     fn choose_fault(&mut self, link: usize, words: &[String]) -> Option<CommandFault> {
-        let (scenario, is_faulty, link) = (
-            &self.scenario,
-            self.may_have_faults(link),
-            &self.links[link],
-        );
-        if !self.has_faults || link.is_silent || !is_faulty {
+        if !self.has_faults || self.links[link].is_silent || !self.may_have_faults(link) {
             return None;
         }
 
-        let is_spared = scenario.has_default_settings() && may_repeat_query(link, words);
-        if is_spared && Gap::DialBreaksTwice.is_open() {
+        let scenario = Arc::clone(&self.scenario);
+        let is_second_query =
+            scenario.has_default_settings() && may_repeat_query(&self.links[link], words);
+        if is_second_query && self.withholds(Exemption::DialBreaksTwice) {
             return None;
         }
 
-        if !link.has_served && self.is_at_last_redial(link.client) {
+        if self.is_second_fault_of_comparison(link) && self.withholds(Exemption::TwoFailures) {
             return None;
         }
 
@@ -231,9 +243,16 @@ impl State {
         if !focused.is_empty() && self.choices.one_in(2) {
             return Some(self.choices.one_of(focused));
         }
-        (!scenario.command_faults.is_empty() && self.choices.one_in(scenario.commands_per_fault))
-            .then(|| self.choices.one_of(&scenario.command_faults))
-            .filter(|fault| *fault != CommandFault::Silence || link.kind.has_timeout())
+        if scenario.command_faults.is_empty() || !self.choices.one_in(scenario.commands_per_fault) {
+            return None;
+        }
+
+        let fault = self.choices.one_of(&scenario.command_faults);
+        let never_ends = fault == CommandFault::Silence && !self.links[link].kind.has_timeout();
+        if never_ends && self.withholds(Exemption::NoTimeout) {
+            return None;
+        }
+        Some(fault)
     }
 
     fn serve(&mut self, link: usize) {
@@ -257,6 +276,10 @@ impl State {
                 return;
             }
             let command = self.links[link].commands.pop_front().unwrap();
+            if self.servers[server].closes_at.contains(&&*command.words[0]) {
+                return self.cut(link);
+            }
+
             match command.fault {
                 Some(CommandFault::CutBefore) => return self.cut(link),
                 Some(CommandFault::ScriptFlush) => self.servers[server].scripts.clear(),
@@ -269,7 +292,6 @@ impl State {
             let reply = self.execute(link, &command);
             if std::mem::take(&mut self.links[link].has_written) {
                 self.note_write_at_replica(link, &command.words);
-                self.note_unconfirmed_extension(link, &command);
 
                 if self.pods.is_some() {
                     self.replicate_at_pod(link);
@@ -297,8 +319,11 @@ impl State {
             self.reply(link, reply);
 
             let replied_at = self.links[link].last_reply_at;
-            if self.asks_for_run(link, &command.words) && !self.links[link].is_cut {
-                self.delayed_until = self.delayed_until.max(replied_at);
+            let reads_mark =
+                !self.links[link].has_served && Script::of(&command.words) == Some(Script::Mark);
+            let is_of_dial = reads_mark || self.asks_for_run(link, &command.words);
+            if is_of_dial && !self.links[link].is_cut {
+                self.on_dial_step(link, replied_at);
             }
             if replied_at >= command.written_at + self.scenario.timeout {
                 let late_reply = command.written_at..replied_at;
@@ -306,6 +331,12 @@ impl State {
                 self.links[link].late_replies.push(late_reply);
             }
         }
+    }
+
+    /// Returns whether the fault of a command can have kept a client from a server, from `since` on.
+    pub(crate) fn has_command_fault(&self, client: usize, since: Millis) -> bool {
+        let mut links = self.links.iter().filter(|it| it.client == client);
+        links.any(|it| it.faulty_until > Some(since))
     }
 
     /// Returns how many attempts of a client may time out together without shrinking its window,
@@ -335,7 +366,7 @@ impl State {
     /// a reply of the last seconds was late.
     fn pause_after_silence(&self, link: usize) -> Millis {
         let Link { client, server, .. } = self.links[link];
-        let mut earlier = self.links[..link]
+        let earlier = self.links[..link]
             .iter()
             .filter(|it| it.client == client && it.server == server);
 
@@ -346,8 +377,8 @@ impl State {
             .map(|reply| 2 * (reply.end - reply.start))
             .max();
 
-        let follows_silence = earlier.any(|it| it.is_silent && !it.is_cut);
-        let backoff = if follows_silence { 2_000 } else { 0 };
+        let silences = earlier.filter(|it| it.is_silent && !it.is_cut).count();
+        let backoff = 2_000 * silences.min(2) as Millis;
         after_late_reply.unwrap_or(0).max(backoff)
     }
 
@@ -387,9 +418,8 @@ impl State {
             self.disturb_link(link, at + self.pause_beside_silent_link(link));
             self.schedule(at, Event::Reset(link));
 
-            // A call that has waited for the query of a dial may begin again when that breaks.
             if !self.links[link].has_served {
-                self.delayed_until = self.delayed_until.max(at);
+                self.on_dial_step(link, at);
             }
         }
     }
@@ -423,6 +453,9 @@ impl State {
     }
 
     fn disturb_link(&mut self, link: usize, until: Millis) {
+        if let Some(known) = &mut self.links[link].faulty_until {
+            *known = (until + RECOVERY + self.scenario.timeout).max(*known);
+        }
         self.faults_end_at = self.faults_end_at.max(until);
         self.disturb(self.links[link].client, self.links[link].node, until);
     }

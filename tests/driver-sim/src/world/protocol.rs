@@ -33,7 +33,8 @@ listed! {
         Delete,
         DeleteAll,
         JoinedDeletes,
-        DelayedRelease,
+/// A delete that also asks whether the user may run `DELEX` or `DELIFEQ`.
+DeleteAndCheck, DelayedRelease,
     }
 }
 
@@ -73,6 +74,9 @@ impl Script {
         if super::queue::find_script(text).is_some() {
             return Self::Queue;
         }
+        if text.contains("acl_check_cmd") {
+            return Self::DeleteAndCheck;
+        }
         assert!(
             text.contains("'MGET'"),
             "the simulated server does not know this script: {text}"
@@ -90,7 +94,7 @@ impl Script {
     }
 }
 
-/// All scripts but the one for joined deletes, whose text is private.
+/// All scripts but those for joined deletes and for the check of a permission, whose texts are private.
 const PUBLIC: &[(Script, &str)] = &[
     (Script::Line, super::line::SCRIPT),
     (Script::Nothing, "return 0"),

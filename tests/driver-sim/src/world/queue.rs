@@ -1,5 +1,6 @@
 //! Runs the scripts of a queue on a `MemoryNode`.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
@@ -8,7 +9,7 @@ use redlock_driver::{LuaScript, QueueScript};
 
 use super::protocol::{Script, digest, encode};
 use super::state::State;
-use crate::choices::duration;
+use crate::choices::{Millis, duration};
 
 /// On a cluster, its keys have the first tag.
 pub(crate) const NAME: &str = "a";
@@ -25,22 +26,32 @@ pub(crate) struct QueueState {
     pub(crate) granted: BTreeMap<String, u64>,
     /// The ids that were dead letters when `clear_failed` ran.
     pub(crate) deletable: BTreeSet<String>,
-    /// For each id and payload, the number of failovers before it was first added or updated.
-    first_sent: BTreeMap<(String, Vec<u8>), usize>,
-    /// The ids whose add or update was executed before a failover by sentinels, and after it.
+    /// Until when the sentinels have replaced the primary, or said that they do.
+    failover_until: Option<Millis>,
+    /// For each id and payload, when it was first added or updated.
+    first_sent: BTreeMap<(String, Vec<u8>), Millis>,
+    /// The ids whose add or update was executed before the end of such a failover, and then again.
     pub(crate) sent_twice: BTreeSet<String>,
     loaded: BTreeSet<&'static str>,
 }
 
 impl QueueState {
+    /// Notes that sentinels replace the primary until this time, or say that they do.
+    pub(super) fn on_failover(&mut self, until: Millis) {
+        self.failover_until = self.failover_until.max(Some(until));
+    }
+
     /// Takes the arguments of an add or an update. Only its pairs of an id and a payload come
     /// before the last two or three.
-    fn on_items(&mut self, arguments: &[&[u8]], failovers: usize) {
+    fn on_items(&mut self, arguments: &[&[u8]], now: Millis) {
         for [id, payload] in arguments[..arguments.len() - 2].as_chunks().0 {
             let id = str::from_utf8(id).unwrap().to_owned();
-            let first = self.first_sent.entry((id.clone(), payload.to_vec()));
-            if *first.or_insert(failovers) < failovers {
-                self.sent_twice.insert(id);
+            match self.first_sent.entry((id.clone(), payload.to_vec())) {
+                Entry::Vacant(first) => _ = first.insert(now),
+                Entry::Occupied(first) if Some(*first.get()) <= self.failover_until => {
+                    self.sent_twice.insert(id);
+                }
+                Entry::Occupied(_) => {}
             }
         }
     }
@@ -127,7 +138,7 @@ impl State {
             }
         }
         if matches!(script.kind(), QueueScript::Add | QueueScript::Update) {
-            server.queue.on_items(&arguments, self.failovers);
+            server.queue.on_items(&arguments, self.now);
         }
         let reply = script.execute(&mut server.memory, now, keys[0], &arguments);
         let replies = match (script.kind(), arguments.len(), &reply) {

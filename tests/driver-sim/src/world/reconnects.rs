@@ -2,6 +2,7 @@
 
 use super::state::{RECOVERY, State};
 use crate::choices::Millis;
+use crate::exemptions::Exemption;
 
 /// After this time a connection in use is replaced, because its name may lead to another server.
 pub(super) const LIFETIME: Millis = 30_000;
@@ -68,37 +69,37 @@ impl State {
         {
             return;
         }
-        // A connection is replaced only after an answer of DNS. The check `moved` has the bound for a name that has moved.
-        if self.now < self.backlog.unanswered_until + self.scenario.timeout + LIFETIME
-            || self.backlog.moved_to.is_some()
-        {
-            link.too_old_at = None;
-            return;
-        }
-        let (client, node, since) = (
-            link.client,
-            link.node,
-            *link.too_old_at.get_or_insert(self.now),
-        );
+        // The check `moved` has the bound for a name that has moved.
+        let lacks_answer = self.now
+            < self.backlog.unanswered_until + self.scenario.timeout + LIFETIME
+            || self.backlog.moved_to.is_some();
+        let (client, node, server) = (link.client, link.node, link.server);
+        let since = if lacks_answer {
+            link.too_old_at.take().unwrap_or(self.now)
+        } else {
+            *link.too_old_at.get_or_insert(self.now)
+        };
         let since = since + self.scenario.slowness.look_up.unwrap_or(0);
+        let is_in_time = |ready_at| self.now <= ready_at + RECOVERY + self.scenario.timeout;
+
         // A client cannot leave before the server has done its next handshake. That counts if it has begun in time.
-        let own = self
-            .backlog
-            .last_handshake
-            .get(&(client, link.server))
-            .filter(|(at, _)| *at <= since + RECOVERY);
-        let ready_at = own.map_or(since, |(_, done_at)| since.max(*done_at));
+        let handshake = self.backlog.last_handshake.get(&(client, server));
+        let awaits_handshake =
+            handshake.is_some_and(|(at, done_at)| *at <= since + RECOVERY && is_in_time(*done_at));
 
         // The dial that is to replace a connection to an old primary may go to the current one.
         let is_former = self.is_former_behind_address(node);
         let is_disturbed = |node| self.is_disturbed(client, node, since.saturating_sub(LIFETIME));
-        let may_be_used = self.now <= ready_at + RECOVERY + self.scenario.timeout
-            || is_disturbed(node)
-            || (is_former && is_disturbed(0));
-        self.require(
-            "age",
-            may_be_used,
-            format_args!("#{number} was to be replaced at {since}, and is in use"),
-        );
+        let exemptions = [
+            (Exemption::SlowDial, lacks_answer || awaits_handshake),
+            (
+                Exemption::Outage,
+                is_disturbed(node) || (is_former && is_disturbed(0)),
+            ),
+        ];
+
+        let holds = !lacks_answer && is_in_time(since);
+        let message = format_args!("#{number} was to be replaced at {since}, and is in use");
+        self.require_unless("age", holds, &exemptions, message);
     }
 }

@@ -1,7 +1,6 @@
 //! Lets a connection lead to a replica, and records the writes that such a server executes.
 
 use super::state::State;
-use crate::defaults::mixed::Cure;
 
 impl State {
     /// Returns whether the server of a link is a replica. That of a cluster redirects instead.
@@ -14,14 +13,14 @@ impl State {
     /// knows the role.
     pub(super) fn tell_role(&mut self, link: usize) -> bool {
         self.links[link].knows_replica = self.leads_to_replica(link);
-        self.says_replica(link)
+        self.links[link].knows_replica
     }
 
     /// Returns whether `WAIT` fails on a link. The tests of sentinels count on its number from a
     /// read-only replica.
     pub(super) fn refuses_wait(&self, link: usize) -> bool {
         let counts = self.scenario.sentinels.is_some() && !self.scenario.has_writable_replicas;
-        !counts && self.says_replica(link)
+        !counts && self.leads_to_replica(link)
     }
 
     pub(super) fn refuse_wait(&mut self, link: usize) -> String {
@@ -35,9 +34,5 @@ impl State {
             let write = (self.now, words.to_vec());
             self.history.writes_at_replicas.push(write);
         }
-    }
-
-    fn says_replica(&self, link: usize) -> bool {
-        self.leads_to_replica(link) && self.scenario.lacks != Some(Cure::NoWriteToReplica)
     }
 }

@@ -13,12 +13,11 @@ use super::history::{Executed, Read, Role};
 use super::line::is_line_key;
 use super::link::{Event, Link, SentCommand};
 use super::protocol::{Script, array_of, encode, parse_token};
+use super::software::Software;
 use super::state::State;
 use crate::choices::Millis;
 use crate::coverage::Situation;
-
-/// From this version on, a `WAIT` waits only for the writes of its own connection.
-const VERSION: &str = "7.2.0";
+use crate::exemptions::Exemption;
 
 /// Where a command comes from.
 #[derive(Clone, Copy)]
@@ -64,22 +63,18 @@ impl State {
         let is_read_only = self.leads_to_replica(link) && !self.scenario.has_writable_replicas;
         let server = &mut self.servers[number];
         server.memory.set_read_only(is_read_only);
-        let has_scripts = self.scenario.has_scripts;
+        let (has_scripts, software) = (self.scenario.has_scripts, self.scenario.software());
         match words[..] {
             [name, ..] if server.forbidden.contains(&name) => no_permission(name),
             ["AUTH", ..] => encode(&Reply::Ok),
             ["HELLO"] => {
-                // The count of replicas is a part of the dial, after whose end a call may begin again.
-                let waits_until = self.now + self.scenario.timeout;
-                self.delayed_until = self.delayed_until.max(waits_until);
-                array_of(["server", "redis", "version", VERSION].map(bulk))
+                self.on_dial_step(link, self.now);
+                array_of(["server", "redis", "version", software.redis_version()].map(bulk))
             }
             ["HELLO", "3", ..] => "%1\r\n+proto\r\n:3\r\n".to_owned(),
             ["INFO", ref sections @ ..] => {
-                // A call whose last attempt has waited for this query begins again.
                 if self.asks_for_run(link, &words) {
-                    let waits_until = self.now + self.scenario.timeout;
-                    self.delayed_until = self.delayed_until.max(waits_until);
+                    self.on_dial_step(link, self.now);
                 } else {
                     self.links[link].periodic_infos += 1;
                 }
@@ -94,21 +89,21 @@ impl State {
             }
             ["ROLE"] => self.role(link),
             ["CLUSTER", "NODES"] => {
-                // This is a part of the dial too, after whose end a call may begin again.
-                let waits_until = self.now + self.scenario.timeout;
-                self.delayed_until = self.delayed_until.max(waits_until);
+                self.on_dial_step(link, self.now);
                 bulk(&self.cluster_nodes(number))
             }
             ["CLIENT", "ID"] => {
-                // This is a part of the dial too, after whose end a call may begin again.
-                let waits_until = self.now + self.scenario.timeout;
-                self.delayed_until = self.delayed_until.max(waits_until);
+                self.on_dial_step(link, self.now);
                 format!(":{link}\r\n")
             }
             ["WAIT", ..] if is_wait_refused => self.refuse_wait(link),
             ["WAIT", wanted, _] => self.end_wait_for_replicas(link, wanted.parse().unwrap()),
-            ["DELEX", ..] => "-ERR unknown command 'DELEX'\r\n".to_owned(),
-            ["DELIFEQ", ..] if has_scripts => "-ERR unknown command 'DELIFEQ'\r\n".to_owned(),
+            ["DELEX", ..] if software != Software::Redis8 => {
+                "-ERR unknown command 'DELEX'\r\n".to_owned()
+            }
+            ["DELIFEQ", ..] if software != Software::Valkey9 => {
+                "-ERR unknown command 'DELIFEQ'\r\n".to_owned()
+            }
             ["DELIFEQ"] => "-ERR wrong number of arguments for 'delifeq' command\r\n".to_owned(),
             [name @ ("EVAL" | "EVALSHA"), ..] if !has_scripts => {
                 // Without scripts there is no mark, so the guard ends by the uptime.
@@ -137,7 +132,7 @@ impl State {
             ["SET", key, token, "NX", "PX", ttl] => {
                 encode(&self.apply(source, Script::Set, &[key], &[token, ttl]))
             }
-            ["SET", key, value, "IFEQ", token, "PX", ttl] if !has_scripts => {
+            ["SET", key, value, "IFEQ", token, "PX", ttl] if software == Software::Valkey9 => {
                 let script = if value == token {
                     Script::Extend
                 } else {
@@ -153,8 +148,12 @@ impl State {
                     },
                 )
             }
-            ["DELIFEQ", key, token] => {
-                self.count(Situation::DeleteWithoutScript.name());
+            ["DELIFEQ", key, token] | ["DELEX", key, "IFEQ", token] => {
+                self.count(if has_scripts {
+                    software.name()
+                } else {
+                    Situation::DeleteWithoutScript.name()
+                });
                 encode(&self.apply(source, Script::Delete, &[key], &[token]))
             }
             [name @ ("EVAL" | "EVALSHA"), _, keys, ref rest @ ..] => {
@@ -188,7 +187,13 @@ impl State {
                 if script == Script::Line {
                     return self.run_line_script(node, keys[0], arguments);
                 }
-                encode(&self.apply(source, script, keys, arguments))
+                // It adds 2 if the user may run the command that compares and deletes.
+                encode(&match self.apply(source, script, keys, arguments) {
+                    Reply::Int(deleted) if script == Script::DeleteAndCheck => {
+                        Reply::Int(deleted + 2)
+                    }
+                    reply => reply,
+                })
             }
             _ => panic!("the simulated server does not know this command: {words:?}"),
         }
@@ -208,14 +213,34 @@ impl State {
         }
     }
 
+    /// Notes that a query of a dial is executed, is answered or breaks at this time. An attempt that
+    /// has waited for it runs until its timeout, and its call then begins again.
+    pub(super) fn on_dial_step(&mut self, link: usize, at: Millis) {
+        self.delay_client_of(link, Exemption::Dial, at + self.scenario.timeout);
+    }
+
     /// Notes that a client has found no mark on a restarted or promoted server. Its calls wait until it asks again.
     pub(super) fn on_guard(&mut self, link: usize) {
         let Link { client, server, .. } = self.links[link];
         let asks_again_at = self.now + 200 + self.scenario.timeout;
 
         self.disturb(client, self.node_of(server), asks_again_at);
-        self.delayed_until = self.delayed_until.max(asks_again_at);
+        self.delays[client].expect(Exemption::Guard, asks_again_at);
         self.links[link].guarded_at = Some(self.now);
+    }
+
+    /// Notes a command that may ask for the mark. If a client gets no useful reply to that during a
+    /// guard, its calls wait until the guard has run out.
+    pub(super) fn on_guard_query(&mut self, link: usize, words: &[String], has_fault: bool) {
+        let Some(guarded_at) = self.links[link].guarded_at else {
+            return;
+        };
+
+        let is_loading = self.now < self.servers[self.links[link].server].loading_until;
+        let reads_mark = || matches!(Script::of(words), Some(Script::Mark | Script::NamedMark));
+        if (has_fault || is_loading) && reads_mark() {
+            self.delay_client_of(link, Exemption::Guard, guarded_at + LONGEST_GUARD);
+        }
     }
 
     /// Returns whether a connection of a client has failed in a guard that may have lasted until `since`.
@@ -237,7 +262,7 @@ impl State {
         };
 
         if self.links.iter().any(is_in_guard) {
-            self.delayed_until = self.delayed_until.max(self.now);
+            self.delays[client].expect(Exemption::Guard, self.now);
         }
     }
 
@@ -347,7 +372,8 @@ impl State {
             | Script::FencedAll
             | Script::FencedTakeOver
             | Script::RaiseCounter => {
-                let fence = (*keys.split_off_last().unwrap()).into();
+                let fence: Arc<str> = (*keys.split_off_last().unwrap()).into();
+                self.history.counters.insert(token, Arc::clone(&fence));
                 extras.proposal = (script != Script::Fenced).then(|| arguments[2].parse().unwrap());
                 let role = if script == Script::RaiseCounter {
                     Role::RaiseCounter
@@ -367,7 +393,7 @@ impl State {
                 Role::Extend,
                 Intent::CompareAndPexpire { token, ttl: ttl() },
             ),
-            Script::Delete | Script::DeleteAll => {
+            Script::Delete | Script::DeleteAll | Script::DeleteAndCheck => {
                 (Role::Delete, Intent::CompareAndDelete { token })
             }
             Script::DelayedRelease => {

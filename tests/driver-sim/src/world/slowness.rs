@@ -48,7 +48,7 @@ pub(crate) struct Backlog {
     pub(super) last_handshake: BTreeMap<(usize, usize), (Millis, Millis)>,
     /// The resolver says that no host exists.
     pub(crate) are_names_gone: bool,
-    /// How many commands each server executes in a second. With `None`, a command takes no time.
+    /// How many commands each server but a sentinel executes in a second. With `None`, a command takes no time.
     pub(crate) server_rate: Option<u64>,
     /// Set if servers pay for connections and bytes.
     pub(crate) capacity: Option<Capacity>,
@@ -171,7 +171,9 @@ impl State {
             at += self.choices.within(latency);
         }
 
-        if let Some(rate) = self.backlog.server_rate {
+        if let Some(rate) = self.backlog.server_rate
+            && self.servers[server].sentinel.is_none()
+        {
             // A script for several leases or items has two words for each, and takes as long as their commands.
             let commands = (words.len().saturating_sub(3) / 2).max(1) as u64;
             let begin = at.max(self.servers[server].frozen_until);

@@ -109,7 +109,6 @@ impl Drop for Open {
         state.note_link(self.link, format_args!("closed"));
         state.links[self.link].closed_by_client = true;
         state.links[self.link].reader = None;
-        state.resend_extensions(self.link);
 
         // If a connection was cut before it served anything, the client counts it as a failed dial
         // when it finds that out, and may pause.

@@ -23,6 +23,8 @@ use super::queue::QueueState;
 use super::replica::Replica;
 use super::sentinel::{FORMER, Replicas, SENTINELS, Sentinel};
 use super::slowness::Backlog;
+use crate::checks::delays::Delays;
+use crate::checks::tally::Tally;
 use crate::checks::waits::Waits;
 use crate::choices::{Choices, Millis, duration, millis};
 use crate::coverage::Coverage;
@@ -50,10 +52,8 @@ pub(crate) struct State {
     pub(crate) replicas: Replicas,
     /// An operation on the sentinels is under way, which may begin further faults.
     pub(crate) is_operating: bool,
-    /// Until when a failover or a blocked client can keep a call from ending.
-    pub(crate) delayed_until: Millis,
-    /// Until when a late replica can keep a write without a limit from ending.
-    pub(crate) unconfirmed_until: Millis,
+    /// For each client, what can keep its calls from ending.
+    pub(crate) delays: Vec<Delays>,
     /// For each client and server, until when a fault of that very server can explain a failure.
     pub(crate) faulty_until: Vec<Vec<Millis>>,
     /// For each client, until when its tasks do not run.
@@ -104,6 +104,12 @@ pub(crate) struct Server {
     pub(crate) old_key_at: BTreeMap<String, Millis>,
     /// The commands for which the user has no permission.
     pub(crate) forbidden: &'static [&'static str],
+    /// The commands at which it closes the connection, as some proxies do.
+    pub(crate) closes_at: &'static [&'static str],
+    /// Its `INFO` has no section on replication.
+    pub(crate) hides_replicas: bool,
+    /// It ends each `WAIT` for a late replica with an error, as it does when it is demoted.
+    pub(crate) unblocks_waits: bool,
     pub(crate) queue: QueueState,
     pub(crate) replica: Replica,
     pub(super) cache: Cache,
@@ -150,6 +156,7 @@ pub(crate) struct Report {
     /// The names of all checks that have failed.
     pub(crate) failed_checks: BTreeSet<&'static str>,
     pub(crate) coverage: Coverage,
+    pub(crate) tally: Tally,
     /// All events up to the violation, if they were asked for.
     pub(crate) trace: Option<String>,
     /// Set with a trace, and with `REDLOCK_DIGESTS`.
@@ -184,6 +191,11 @@ impl State {
         };
         let has_digest = traces || Digest::folder().is_some();
 
+        let mut tally = Tally::default();
+        for exemption in &scenario.withheld {
+            tally.on_withheld(*exemption);
+        }
+
         Self {
             now: 0,
             servers: (0..servers).map(server).collect(),
@@ -193,8 +205,7 @@ impl State {
             failovers: 0,
             replicas: Replicas::default(),
             is_operating: false,
-            delayed_until: 0,
-            unconfirmed_until: 0,
+            delays: vec![Delays::default(); scenario.clients.len()],
             faulty_until: vec![vec![0; servers]; scenario.clients.len()],
             blocked_until: vec![0; scenario.clients.len()],
             clusters: (0..clusters).map(|_| Cluster::default()).collect(),
@@ -206,6 +217,7 @@ impl State {
             report: Report {
                 trace: traces.then(|| scenario.to_string()),
                 digest: has_digest.then(Digest::default),
+                tally,
                 ..Report::default()
             },
             closed_at: vec![None; scenario.clients.len()],
@@ -259,23 +271,14 @@ impl State {
         self.report.coverage.count(name);
     }
 
-    /// Fails the run unless the condition `holds`.
-    pub(crate) fn require(
-        &mut self,
-        check: &'static str,
-        holds: bool,
-        otherwise: fmt::Arguments<'_>,
-    ) {
-        if holds {
-            return;
-        }
-
+    /// Notes that a check has failed.
+    pub(crate) fn fail(&mut self, check: &'static str, message: fmt::Arguments<'_>) {
         self.report.failed_checks.insert(check);
         if self.report.violation.is_none() {
-            self.note(format_args!("VIOLATION of {check}: {otherwise}"));
+            self.note(format_args!("VIOLATION of {check}: {message}"));
             // A command is checked before it gets its line.
             self.traces_until = self.now;
-            self.report.violation = Some((check, format!("at {} ms: {otherwise}", self.now)));
+            self.report.violation = Some((check, format!("at {} ms: {message}", self.now)));
         }
     }
 
@@ -292,13 +295,10 @@ impl State {
         Some(self.now + millis(left))
     }
 
-    /// Returns where a node has this key: in its primary, and in a replica that must confirm.
-    pub(crate) fn copies(&self, node: usize, key: &str) -> impl Iterator<Item = &MemoryNode> {
+    /// Returns the replica of the primary that has this key, if there is one.
+    pub(crate) fn replica_with(&self, node: usize, key: &str) -> Option<&Replica> {
         let replica = self.replica_of(self.shard_with(node, key));
-        let must_confirm = self.scenario.has_replicas && !replica.is_optional(self.now);
-
-        let replica = must_confirm.then(|| replica.keys());
-        [&self.servers[node].memory].into_iter().chain(replica)
+        self.scenario.has_replicas.then_some(replica)
     }
 
     pub(crate) fn lock_in(&self, memory: &MemoryNode, resource: &str) -> Option<(Token, Millis)> {
@@ -341,13 +341,6 @@ impl State {
         let known = &mut self.disturbed_until[client][node];
         *known = recovered_at.max(*known);
         self.trouble(until + BACKGROUND_PAUSE);
-        self.review_waits();
-    }
-
-    /// Notes that calls may be late until this time. That explains no failure.
-    pub(crate) fn expect_delays(&mut self, until: Millis) {
-        self.delayed_until = self.delayed_until.max(until);
-        self.trouble(until);
         self.review_waits();
     }
 

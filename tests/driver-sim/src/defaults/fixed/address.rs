@@ -11,7 +11,7 @@ use crate::choices::{Choices, Millis, duration};
 use crate::defaults::Deployment;
 use crate::defaults::faults::GUARD;
 use crate::scenario::{NodeFault, Scenario};
-use crate::world::address::{Data, PAUSE, Routing};
+use crate::world::address::{Data, PAUSE, Routing, SLOWEST_ADDRESS};
 use crate::world::handle::{World, pause};
 use crate::world::queue::NAME;
 use crate::world::replica::ReplicaState;
@@ -477,9 +477,6 @@ const TRAFFIC: Millis = 5_000;
 const PROMPT: Millis = 100;
 
 const LONGEST_CALL: Millis = PAUSE + 1_000;
-
-/// The longest time that HAProxy needs with its default checks to accept a promoted replica.
-const SLOWEST_ADDRESS: Millis = 6_000;
 
 impl Planned {
     fn all() -> impl Iterator<Item = Self> {

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::{calm_scenario, lock, play_cases, require, require_ok};
 use crate::choices::{Choices, Millis, duration, millis};
 use crate::defaults::Deployment;
+use crate::exemptions::Exemption;
 use crate::scenario::Scenario;
 use crate::world::handle::{World, pause};
 use crate::world::queue::NAME;
@@ -176,6 +177,86 @@ fn silent_primary_ends_the_wait_for_a_frozen_replica() {
 
         require(&world, "backing", lease.is_err());
         require(&world, "deadline", world.now() <= frozen_at + 3_000);
+    });
+}
+
+#[test]
+fn error_of_wait_ends_the_wait_for_a_frozen_replica() {
+    play_cases(Case::frozen(), Case::scenario, async |world, case| {
+        let lock = lock(&world, 0);
+        lock.acquire().await.unwrap().release().await.unwrap();
+        case.begin(&world);
+        let primary = world.state().primary();
+        world.state().servers[primary].unblocks_waits = true;
+
+        let end = world.now() + world.scenario.timeout;
+        let lease = lock.try_acquire().await;
+
+        require(
+            &world,
+            "cause",
+            lease.is_err_and(|it| it.to_string().contains("UNBLOCKED")),
+        );
+        require(&world, "deadline", world.now() <= end);
+    });
+}
+
+/// The limit ends before a list has shown which replica is late.
+#[test]
+fn error_names_the_replica_after_a_wait_of_any_length() {
+    let with_limits = |case| [0, 100, 300, 600].map(|limit| (case, limit));
+
+    play_cases(
+        Case::frozen().flat_map(with_limits),
+        |(case, _), choices| case.scenario(choices),
+        async |world, (case, limit)| {
+            let lock = lock(&world, 0);
+            lock.acquire().await.unwrap().release().await.unwrap();
+            case.begin_after_sync(&world).await;
+
+            let error = lock
+                .acquire_within(duration(limit))
+                .await
+                .unwrap_err()
+                .to_string();
+            let names_replica = error.contains(case.replica_address());
+            world
+                .state()
+                .require("cause", names_replica, format_args!("{error}"));
+        },
+    );
+}
+
+/// A `WAIT` blocks its connection, so only the first write on each is followed by a long one.
+#[test]
+fn replica_that_lags_gets_each_lease_and_delays_few_reads() {
+    let has_info = |case: &Case| case.servers != Servers::PlainWithoutInfo;
+    let cases = Case::all().filter(|it| it.awaited_lag().is_some() && has_info(it));
+
+    play_cases(cases, Case::scenario, async |world, case| {
+        let manager = manager(&world, 0);
+        let read = async || {
+            pause(10).await;
+            let begun = world.now();
+            require_ok(&world, manager.holder("{a}other").await);
+            world.now() - begun
+        };
+        case.begin(&world);
+
+        let mut slow_reads = 0;
+        while world.now() < 20_000 {
+            let lock = manager.lock(format!("{{a}}{}", world.now()));
+            let (lease, took) = join(case.in_time(&world, lock.try_acquire()), read()).await;
+            require(
+                &world,
+                "backing",
+                lease.is_some_and(|it| is_copied(&world, &it)),
+            );
+
+            slow_reads += u32::from(took > 100);
+            pause(500).await;
+        }
+        require(&world, "deadline", slow_reads <= 1);
     });
 }
 
@@ -390,8 +471,14 @@ impl Case {
             }
         };
 
-        let may_lack_copy = self.awaited_lag().is_none();
-        require(world, "backing", may_lack_copy || is_copied(world, &lease));
+        let is_copied = is_copied(world, &lease);
+        let too_late = (Exemption::LateReplica, self.awaited_lag().is_none());
+        world.state().require_unless(
+            "backing",
+            is_copied,
+            &[too_late],
+            format_args!("the replica lacks the lease"),
+        );
 
         self.await_whole_ttl(world, || lease.valid_for()).await;
         require_ok(world, lease.release().await)

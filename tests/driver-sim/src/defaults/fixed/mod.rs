@@ -1,11 +1,14 @@
-//! Plays fixed scenarios with the default settings. That of a gap must fail while the gap is open.
+//! Plays fixed scenarios with the default settings.
 
 mod address;
 mod counters;
+mod gaps;
 mod late_replica;
+mod limited_servers;
 mod partition;
 mod pauses;
 mod queue_calls;
+mod writes;
 
 use std::fmt::Debug;
 
@@ -14,7 +17,7 @@ use redlock_claims::Claims;
 use redlock_driver::{Lease, Lock};
 
 use super::faults::{GUARD, TOLD_WITHIN};
-use super::gaps::Gap;
+
 use super::{Deployment, Workload, choose};
 use crate::choices::{Choices, Millis, duration};
 use crate::run::simulate;
@@ -167,7 +170,7 @@ fn nearly_full_cache_that_has_never_evicted_is_not_refused() {
 
 #[test]
 fn replica_confirms_for_a_user_without_info() {
-    play(None, &[Deployment::Plain], async |world, server| {
+    play(&[Deployment::Plain], async |world, server| {
         world.state().servers[server].forbidden = &["INFO"];
 
         acquire_in_failover(&world, &lock(&world, 0)).await;
@@ -175,31 +178,19 @@ fn replica_confirms_for_a_user_without_info() {
 }
 
 #[test]
-fn replica_confirms_after_two_broken_dials() {
-    let gap = Some((Gap::DialBreaksTwice, "exclusion"));
-    for (gap, delay) in [(gap, 0), (None, 120_000)] {
-        play(gap, &[Deployment::Plain], |world, server| async move {
-            let lock = lock(&world, 0);
-            let break_dials = async {
-                for _ in 0..2 {
-                    while !world.state().links.iter().any(|it| it.carries_info()) {
-                        pause(1).await;
-                    }
-                    world.state().begin_fault(NodeFault::KillClients, server, 0);
-                }
-            };
-            let (lease, ()) = join(lock.acquire(), break_dials).await;
-            lease.unwrap().release().await.unwrap();
+fn replica_confirms_two_minutes_after_two_broken_dials() {
+    play(&[Deployment::Plain], async |world, _| {
+        let lock = lock(&world, 0);
+        break_two_dials(&world, &lock).await;
 
-            pause(delay).await;
-            acquire_in_failover(&world, &lock).await;
-        });
-    }
+        pause(120_000).await;
+        acquire_in_failover(&world, &lock).await;
+    });
 }
 
 #[test]
 fn replica_confirms_on_a_connection_from_before_the_promotion() {
-    play(None, &[Deployment::Plain], async |world, server| {
+    play(&[Deployment::Plain], async |world, server| {
         let lock = lock(&world, 0);
         world
             .state()
@@ -209,6 +200,20 @@ fn replica_confirms_on_a_connection_from_before_the_promotion() {
 
         acquire_in_failover(&world, &lock).await;
     });
+}
+
+/// Makes the first call of a manager, whose first two connections break at their `INFO`.
+async fn break_two_dials(world: &World, lock: &Lock<Simulated>) {
+    let break_dials = async {
+        for _ in 0..2 {
+            while !world.state().links.iter().any(|it| it.carries_info()) {
+                pause(1).await;
+            }
+            world.state().begin_fault(NodeFault::KillClients, 0, 0);
+        }
+    };
+    let (lease, ()) = join(lock.acquire(), break_dials).await;
+    lease.unwrap().release().await.unwrap();
 }
 
 /// Lets a lock be acquired while the replica is cut off, and lets a rival ask after the failover.
@@ -273,40 +278,18 @@ fn play_everywhere<F>(test: impl Fn(World, usize) -> F)
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    play(None, &Deployment::ALL, test);
+    play(&Deployment::ALL, test);
 }
 
-/// Runs a test, which gets the number of the primary. While its gap is open, it must fail the check
-/// of that name in some deployment.
-fn play<F>(gap: Option<(Gap, &str)>, deployments: &[Deployment], test: impl Fn(World, usize) -> F)
+/// Runs a test, which gets the number of the primary.
+fn play<F>(deployments: &[Deployment], test: impl Fn(World, usize) -> F)
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let gap = gap.filter(|(gap, _)| gap.is_open());
-    let mut shows_gap = false;
-
-    for &deployment in deployments {
-        let mut choices = Choices::new(0);
-        let scenario = calm_scenario(deployment, &mut choices);
-        let report = simulate(scenario, choices, true, |world, _| {
-            let server = world.state().primary();
-            test(world, server)
-        });
-
-        let (trace, violation) = (report.trace.unwrap(), report.violation);
-        if gap.is_some_and(|(_, check)| report.failed_checks.contains(check)) {
-            println!("{gap:?} is open. {deployment:?}: {violation:?}");
-            shows_gap = true;
-        } else {
-            assert_eq!(violation, None, "{deployment:?}\n{trace}");
-        }
-    }
-
-    assert_eq!(
-        shows_gap,
-        gap.is_some(),
-        "{gap:?} is closed, and listed as open"
-    );
+    play_cases(deployments.iter().copied(), calm_scenario, |world, _| {
+        let server = world.state().primary();
+        test(world, server)
+    });
 }
 
 /// Runs a test for each case, in the scenario of that case. Fails with all violations, and with the
@@ -338,7 +321,7 @@ fn play_cases<C: Copy + Debug, F>(
 }
 
 /// Makes a scenario without random faults, with one primary, its replica and two clients.
-fn calm_scenario(deployment: Deployment, choices: &mut Choices) -> Scenario {
+pub(super) fn calm_scenario(deployment: Deployment, choices: &mut Choices) -> Scenario {
     let mut scenario = Scenario {
         nodes: 1,
         has_replicas: true,

@@ -4,9 +4,11 @@ use futures_util::future::{join, join_all, join3};
 use redlock_claims::Claims;
 use redlock_driver::Manager;
 
+use super::gaps::fails;
 use super::{calm_scenario, play_cases, require, require_ok};
 use crate::choices::{Choices, Millis, duration};
 use crate::defaults::Deployment;
+use crate::exemptions::Exemption;
 use crate::scenario::Scenario;
 use crate::world::cluster::partition::{self, Partition, Reach};
 use crate::world::cluster::{NODE_TIMEOUT, SECOND_REPLICA};
@@ -55,6 +57,25 @@ fn follower_that_is_no_member_confirms_for_no_replica_behind_a_partition() {
     });
 }
 
+/// Returns whether a process that starts after `repl-timeout` becomes a second holder.
+pub(super) fn fails_for_a_late_process() -> bool {
+    let case = Case {
+        has_second_replica: false,
+        replication_timeout: 10_000,
+        reach: Reach::All,
+    };
+
+    fails(
+        &["exclusion", "loss"],
+        case.scenario(&mut Choices::new(0)),
+        async move |world| {
+            let [late, rival] = [0, 1].map(|client| manager(&world, client));
+            let partition = partition::play(&world, case.partition(&world), 35_000);
+            join(partition, write_at_minority(&world, late, &rival, 11_000)).await;
+        },
+    )
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Case {
     has_second_replica: bool,
@@ -87,13 +108,15 @@ impl Case {
         }
     }
 
+    fn partition(self, world: &World) -> Partition {
+        let mut minority = vec![world.state().primary()];
+        minority.extend(self.has_second_replica.then_some(SECOND_REPLICA));
+        Partition::new(minority, vec![self.reach, Reach::Majority])
+    }
+
     async fn play(self, world: &World) {
         let [first, second] = [0, 1].map(|client| manager(world, client));
         let held = first.lock("{a}held").acquire().await.unwrap();
-
-        let mut minority = vec![world.state().primary()];
-        minority.extend(self.has_second_replica.then_some(SECOND_REPLICA));
-        let partition = Partition::new(minority, vec![self.reach, Reach::Majority]);
 
         // The partition outlasts `repl-timeout`, and the lease from before it.
         let span = self.replication_timeout.max(world.scenario.ttl) + 5_000;
@@ -102,11 +125,12 @@ impl Case {
         let delays = [1, 4_000, NODE_TIMEOUT - 500];
         let running = delays.map(|delay| write_at_minority(world, first.clone(), &second, delay));
 
-        // A process that starts after the primary has dropped its replica, and reaches the other
-        // primaries, takes that replica for dead.
-        let finds_partition =
-            |delay: &Millis| self.reach == Reach::Minority || *delay < self.replication_timeout;
-        let delays = delays.into_iter().skip(1).filter(finds_partition);
+        let is_played = |delay: &Millis| {
+            let finds_partition =
+                self.reach == Reach::Minority || *delay < self.replication_timeout;
+            finds_partition || !world.state().withholds(Exemption::ShortReplicationTimeout)
+        };
+        let delays = delays.into_iter().skip(1).filter(is_played);
         let new =
             delays.map(|delay| write_at_minority(world, manager(world, 0), &second, delay + 1));
         let writes = running.into_iter().chain(new);
@@ -121,7 +145,7 @@ impl Case {
             require(world, "exclusion", lease.is_err() || !held.is_valid());
         };
         join3(
-            partition::play(world, partition, span),
+            partition::play(world, self.partition(world), span),
             join_all(writes),
             take_over,
         )

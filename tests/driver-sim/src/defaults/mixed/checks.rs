@@ -6,6 +6,7 @@ use redlock_driver::{Hazard, Protection};
 
 use super::clients::{Leases, Process};
 use crate::choices::{Choices, Millis, duration, millis};
+use crate::exemptions::Exemption;
 use crate::world::follower::Follower;
 use crate::world::handle::{World, pause};
 use crate::world::history::Short;
@@ -28,19 +29,26 @@ pub(super) async fn compare_with_keys(world: World, leases: Leases) {
 
             let key = state.lock_at(0, lease.resource());
             let is_backed = key.is_some_and(|(value, end)| value == token && end >= valid_until);
-            let is_in_fault =
-                state.is_disturbed(client, 0, state.now) || state.is_connected_to_former(client);
-            if is_backed || is_in_fault {
+            let is_disturbed = state.is_disturbed(client, 0, state.now);
+            let is_at_former = state.is_connected_to_former(client);
+
+            // An exemption also postpones the check for the time that follows it.
+            if is_backed || is_disturbed || is_at_former {
                 outlasting_since.remove(&token);
-                continue;
+            } else {
+                outlasting_since.entry(token).or_insert(state.now);
             }
 
-            let since = *outlasting_since.entry(token).or_insert(state.now);
-            let is_recent = state.now < since + SOON;
+            let since = outlasting_since.get(&token);
+            let is_recent = since.is_some_and(|at| state.now < at + SOON);
+            let exemptions = [
+                (Exemption::RenewalAtOldPrimary, is_at_former),
+                (Exemption::Outage, is_disturbed),
+            ];
             let (name, end) = (Short(token), key.map(|(_, end)| end));
             let message =
                 format_args!("{name} is valid until {valid_until}, its key until {end:?}");
-            state.require("outlasts", is_recent, message);
+            state.require_unless("outlasts", is_backed || is_recent, &exemptions, message);
         }
     }
 }
@@ -114,10 +122,16 @@ pub(super) async fn compare_health(world: &World, processes: &[Process], choices
             && state.scenario.sentinels.is_none();
         let is_uncounted = state.scenario.follower.is_some() && !state.scenario.has_info;
 
-        let has_failover_protection = is_replicated || is_standby_unknown || is_uncounted;
-        let is_true = (has_failover_protection || !is_in_force(Hazard::Failover))
-            && (state.scenario.has_info || !is_in_force(Hazard::Eviction));
         let message = format_args!("client {} is told {protections:?}", process.client);
+
+        let is_true = is_replicated || !is_in_force(Hazard::Failover);
+        let follower = (
+            Exemption::UnknownFollower,
+            is_standby_unknown || is_uncounted,
+        );
+        state.require_unless("health", is_true, &[follower], message);
+
+        let is_true = state.scenario.has_info || !is_in_force(Hazard::Eviction);
         state.require("health", is_true, message);
 
         drop(state);

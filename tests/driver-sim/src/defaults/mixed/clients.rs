@@ -1,5 +1,6 @@
 //! Holds, extends and contends for leases, and adds items, while the faults of a mix go on.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
@@ -9,6 +10,7 @@ use redlock_driver::{Lease, Manager};
 use tokio::task::JoinHandle;
 
 use super::checks::require_primary;
+use super::exclusion::{Grant, require_one_holder};
 use crate::choices::{Choices, Millis, duration};
 use crate::world::handle::{World, pause};
 use crate::world::history::Short;
@@ -16,11 +18,12 @@ use crate::world::queue::NAME;
 use crate::world::runtime::{Simulated, manager};
 
 /// The leases that the processes of a run hold.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Leases {
     held: Arc<Mutex<Vec<HeldLease>>>,
     has_ended: Arc<AtomicBool>,
-    may_overlap: bool,
+    /// The last lease on each resource.
+    last: Arc<Mutex<BTreeMap<String, Grant>>>,
 }
 
 /// A lease, with the number of its client.
@@ -43,14 +46,6 @@ const KEPT_LEASES: u64 = 4;
 const TTLS: [Millis; 3] = [8_000, 30_000, 600_000];
 
 impl Leases {
-    pub(super) fn new(may_overlap: bool) -> Self {
-        Self {
-            held: Arc::default(),
-            has_ended: Arc::default(),
-            may_overlap,
-        }
-    }
-
     /// Returns the leases that are valid, with their clients.
     pub(super) fn valid(&self) -> Vec<(usize, Arc<Lease<Simulated>>)> {
         let mut held = self.held.lock().unwrap();
@@ -148,18 +143,26 @@ impl Process {
         self.note(&lease, "holds");
         require_primary(&self.world, lease.token().to_hex().as_str(), begun);
 
-        let others = self.leases.valid();
-        let is_alone = others.iter().all(|(_, it)| it.resource() != resource);
-        let is_excused = self.leases.may_overlap || !lease.is_valid();
-        self.world.state().require(
-            "exclusion",
-            is_alone || is_excused,
-            format_args!("{} is a second holder", Short(lease.token())),
-        );
+        if lease.is_valid() {
+            self.check_exclusion(&lease, begun);
+        }
 
         let mut held = self.leases.held.lock().unwrap();
         held.push((self.client, Arc::downgrade(&lease)));
         Some(lease)
+    }
+
+    /// Compares a new lease with the last one on its resource.
+    fn check_exclusion(&self, lease: &Lease<Simulated>, begun: Millis) {
+        let grant = Grant::new(self.client, lease.token(), begun);
+        let resource = lease.resource().to_owned();
+        let last = self.leases.last.lock().unwrap().insert(resource, grant);
+
+        if let Some(last) = last {
+            let valid = self.leases.valid();
+            let is_valid = valid.iter().any(|(_, it)| it.token() == last.token());
+            require_one_holder(&mut self.world.state(), last, is_valid, grant);
+        }
     }
 
     async fn extend(&self, lease: &Lease<Simulated>, ttl: Millis) {

@@ -8,10 +8,12 @@ use crate::coverage::listed;
 use crate::defaults::faults::{self, FaultGroup, ServerFault};
 use crate::defaults::{Deployment, Workload};
 use crate::scenario::{NodeFault, Scenario};
+use crate::sentinel::{self, operations::Operation};
 use crate::world::address::{Data, Routing};
 use crate::world::cache::Policy;
 use crate::world::cluster::events::{self, ClusterEvent};
 use crate::world::handle::{World, pause};
+use crate::world::state::RECOVERY;
 
 listed! {
     /// What changes the server behind a plain URL, in whatever state its replica is.
@@ -33,6 +35,7 @@ listed! {
 enum Fault {
     Server(ServerFault),
     Address(AddressFault),
+    Sentinel(Operation),
     Cluster(ClusterEvent),
     Node(NodeFault),
 }
@@ -45,6 +48,10 @@ pub(super) struct Plan {
 
 /// The time within which a fault begins: the life of a connection, so that some meet its end.
 const LONGEST_DELAY: Millis = 30_000;
+
+/// The failovers of Sentinel that the manual calls safe.
+pub(super) const SENTINEL_FAILOVERS: [Operation; 2] =
+    [Operation::FrozenPrimary, Operation::Planned];
 
 const NODE_FAULTS: [NodeFault; 5] = [
     NodeFault::Freeze,
@@ -81,7 +88,7 @@ impl Plan {
     fn choose_failovers(scenario: &Scenario, choices: &mut Choices) -> Vec<Fault> {
         // The sentinels of one failover do not know the epoch of another.
         if scenario.sentinels.is_some() {
-            return choices.some_of([Fault::Server(ServerFault::Failover)]);
+            return vec![Fault::Sentinel(choices.one_of(&SENTINEL_FAILOVERS))];
         }
 
         let has_only_crashes = choices.one_in(3);
@@ -92,27 +99,6 @@ impl Plan {
             () => Fault::Address(choices.one_of(AddressFault::ALL)),
         };
         (0..count).map(choose).collect()
-    }
-
-    pub(super) fn has(&self, fault: AddressFault) -> bool {
-        let mut faults = self.tracks.iter().flatten();
-        faults.any(|it| *it == Fault::Address(fault))
-    }
-
-    /// Returns whether the documented limits allow a second holder in this mix.
-    pub(super) fn may_give_two_holders(&self, scenario: &Scenario) -> bool {
-        // A holder that does not reach the server in time is not told.
-        let may_be_untold = !scenario.command_faults.is_empty();
-
-        let is_covered = |fault: &Fault| match fault {
-            // Sentinels and a cluster may promote a replica that is late.
-            Fault::Server(ServerFault::Failover | ServerFault::Flush) => false,
-            Fault::Server(fault) => scenario.has_info || fault.group() != FaultGroup::Memory,
-            Fault::Address(AddressFault::Crash) => scenario.has_info,
-            Fault::Cluster(ClusterEvent::Planned) => true,
-            Fault::Address(_) | Fault::Cluster(_) | Fault::Node(_) => false,
-        };
-        may_be_untold || !self.tracks.iter().flatten().all(is_covered)
     }
 
     pub(super) async fn play(&self, world: &World, choices: &mut Choices) {
@@ -139,6 +125,7 @@ async fn play_track(world: &World, track: &[Fault], mut choices: Choices) {
         match *fault {
             Fault::Server(fault) => faults::play(world, fault, &mut choices).await,
             Fault::Address(fault) => change_address(world, fault, span, &mut choices).await,
+            Fault::Sentinel(operation) => sentinel::fail_over(world, operation, &mut choices).await,
             Fault::Cluster(event) => {
                 events::play(world, event, 0, span, &mut choices).await;
                 expect_fault_of_promoted_replica(world);
@@ -146,6 +133,8 @@ async fn play_track(world: &World, track: &[Fault], mut choices: Choices) {
             }
             Fault::Node(fault) => {
                 world.state().begin_fault(fault, 0, span);
+                world.state().history.node_fault_until =
+                    world.now() + span + RECOVERY + world.scenario.timeout;
                 pause(span).await;
             }
         }

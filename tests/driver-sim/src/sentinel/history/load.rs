@@ -8,6 +8,7 @@ use tokio::task::JoinHandle;
 
 use super::operator::{MAIN_CLIENT, OTHER_CLIENT, Operator};
 use crate::choices::{Millis, duration, millis};
+use crate::exemptions::Exemption;
 use crate::world::handle::{World, pause};
 use crate::world::runtime::{Simulated, manager_at};
 
@@ -156,7 +157,8 @@ impl Load {
         let lock = manager
             .lock(&*resource)
             .configure(|it| it.retry_delay(duration(JOB_DELAY)));
-        let result = if self.is_in_outage(begun) {
+        let result = if self.is_in_outage(begun) && self.world.state().withholds(Exemption::Outage)
+        {
             // `acquire` would retry for 30 s, which is expensive to simulate.
             lock.try_acquire().await
         } else {
@@ -197,14 +199,16 @@ impl Load {
         let load = self.clone();
         let job = self.world.spawn(async move {
             let begun = load.world.now();
-            match load.run_job(process).await {
-                Ok(()) => load.world.count("a job has run"),
-                Err(error) => {
-                    let may_fail = load.is_in_outage(begun);
-                    let message = format_args!("{process:?} process, from {begun} ms: {error}");
-                    load.world.state().require("job", may_fail, message);
-                }
+            let result = load.run_job(process).await;
+            if result.is_ok() {
+                load.world.count("a job has run");
             }
+
+            let outage = (Exemption::Outage, load.is_in_outage(begun));
+            let message = format_args!("{process:?} process, from {begun} ms: {result:?}");
+            load.world
+                .state()
+                .require_unless("job", result.is_ok(), &[outage], message);
         });
 
         self.shared.lock().unwrap().jobs.push(job);
@@ -217,10 +221,12 @@ impl Load {
             let Some(lease) = &shared.leader else { return };
 
             self.check_backing(LEADER, lease);
-            let is_right = lease.is_valid() || shared.outage_until.is_some();
-            self.world.state().require(
+            let is_valid = lease.is_valid();
+            let outage = (Exemption::Outage, shared.outage_until.is_some());
+            self.world.state().require_unless(
                 "lost",
-                is_right,
+                is_valid,
+                &[outage],
                 format_args!("the leader has lost its lease"),
             );
         }

@@ -4,6 +4,7 @@ use super::load::{Load, Process, TTL};
 use super::operator::{DISCOVERY_TIME, Layout, Operator, balancer_url};
 use crate::choices::Choices;
 use crate::coverage::listed;
+use crate::exemptions::Exemption;
 use crate::seeds::{run_seeds, size};
 use crate::world::handle::pause;
 use crate::world::pods::network::{Address, Pod};
@@ -106,7 +107,7 @@ impl Run {
 
         // While the only sentinel is away, a new process cannot find the primary.
         let away = match self.operator.sentinels().len() {
-            1 => 0,
+            1 if self.withholds(Exemption::MissingSentinel) => 0,
             _ => self.choices.one_of(&[0, 3_000, 30_000]),
         };
 
@@ -150,6 +151,10 @@ impl Run {
         }
     }
 
+    fn withholds(&self, exemption: Exemption) -> bool {
+        self.operator.world.state().withholds(exemption)
+    }
+
     async fn fail_over(&self, leader: Pod) {
         if let Some(load) = &self.load {
             load.burst();
@@ -172,7 +177,7 @@ impl Run {
                 sentinel.peers().filter(is_missing).count() >= sentinel.votes_needed()
             })
         });
-        if looks_cut_off {
+        if looks_cut_off && self.withholds(Exemption::MissingSentinel) {
             self.operator.reset_all().await;
         }
     }

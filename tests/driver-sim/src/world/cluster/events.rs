@@ -59,7 +59,9 @@ pub(crate) async fn play(
         }
     }
     let (tags, to) = if event == ClusterEvent::SlotMoves {
-        let other = (from + 2 + 2 * choices.below(3)) % MEMBERS;
+        // The second replica of the first shard is a member of the last, which must get no slot then.
+        let members = MEMBERS - 2 * usize::from(world.state().has_second_member());
+        let other = (from + 2 + 2 * choices.below(members / 2 - 1)) % members;
         let to = if owners.contains(&(other ^ 1)) {
             other ^ 1
         } else {
@@ -163,7 +165,7 @@ impl State {
         // The fault of a replica explains no failure.
         let has_fault = self.replica_of(server).state(self.now).is_some();
         let is_late_replica = has_fault && self.is_replica_in_cluster(server);
-        if is_late_replica && self.now < self.unconfirmed_until {
+        if is_late_replica && self.has_late_replica(client, self.now) {
             return;
         }
 

@@ -178,7 +178,7 @@ impl State {
                     .collect();
                 return Some(format!("*{}\r\n{ranges}", TAGS.len() - unknown));
             }
-            ["GET" | "PTTL" | "SET", ..] => &words[1..2],
+            ["GET" | "PTTL" | "SET" | "DELEX" | "DELIFEQ", _, ..] => &words[1..2],
             ["EVAL" | "EVALSHA", _, count, rest @ ..] => &rest[..count.parse().unwrap()],
             _ => return None,
         };

@@ -9,13 +9,15 @@ use redlock_core::{MemoryNode, Token};
 pub(super) use self::stream::{FIRST_OFFSET, Snapshot};
 pub(crate) use self::stream::{REPLICATION_TIMEOUT, Replica, ReplicaState};
 use super::follower::Follower;
+use super::history::Role;
 use super::link::{Event, SentCommand};
-use super::protocol::{Readable, Script};
+use super::protocol::{Readable, Script, parse_token};
 use super::queue::find_script;
 use super::reconnects::LIFETIME;
 use super::state::State;
 use crate::choices::Millis;
 use crate::coverage::Situation;
+use crate::exemptions::Exemption;
 use crate::scenario::NodeFault;
 
 /// No client goes on without the only replica while that is at most this late.
@@ -26,6 +28,8 @@ const LONGEST_AWAITED_LAG_OF_SECOND: Millis = 700;
 
 /// A client that has gone on without a replica lists the replicas again after this time.
 const LIST_INTERVAL: Millis = 8_000;
+
+const UNBLOCKED: &str = "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
 
 impl State {
     /// Puts the replica of a server into this state for `span`, unless it has a fault.
@@ -145,7 +149,9 @@ impl State {
 
     /// Notes that writes without a limit may wait for a replica until this time.
     pub(crate) fn expect_late_confirmations(&mut self, until: Millis) {
-        self.unconfirmed_until = self.unconfirmed_until.max(until);
+        for delays in &mut self.delays {
+            delays.expect_late_confirmations(until);
+        }
         self.trouble(until);
         self.review_waits();
     }
@@ -162,25 +168,41 @@ impl State {
             return;
         }
         let is_release = match Script::of(words) {
-            Some(Script::Delete | Script::DeleteAll | Script::JoinedDeletes) => return,
+            Some(
+                Script::Delete | Script::DeleteAll | Script::DeleteAndCheck | Script::JoinedDeletes,
+            ) => return,
             Some(Script::Queue) => matches!(
                 &*find_script(&words[1]).unwrap().name,
                 "Complete" | "GiveBack"
             ),
             Some(script) => script == Script::DelayedRelease,
-            None if words[0] == "DELIFEQ" => return,
+            None if matches!(&*words[0], "DELEX" | "DELIFEQ") => return,
             // Without scripts, a delayed release is a `SET` of another value with `IFEQ`.
             None => words[3] == "IFEQ" && words[2] != words[4],
         };
 
         // By default, a list of replicas can confirm a write too. The check `backing` covers that.
-        let needs_no_wait = is_release || self.follows_replicas(number);
+        let needs_no_wait =
+            is_release || self.is_acquire_of_ended_lease(command) || self.follows_replicas(number);
         self.require(
             "unconfirmed",
             needs_no_wait,
             format_args!("no WAIT follows {}", Readable(words)),
         );
         self.may_promote(number, 0, 2);
+    }
+
+    /// Returns whether a command that has just been executed is an acquire whose lease had ended
+    /// before it was written. The other nodes have granted that lease, and no caller reads this reply.
+    fn is_acquire_of_ended_lease(&self, command: &SentCommand) -> bool {
+        let Some(token) = command.words.iter().find_map(|word| parse_token(word)) else {
+            return false;
+        };
+
+        let ended_at = self.history.leases.get(&token).and_then(|it| it.ended_at);
+        let last = self.history.commands_of(token).last();
+        ended_at.is_some_and(|at| at < command.written_at)
+            && last.is_some_and(|it| it.role == Role::Acquire)
     }
 
     /// Gives the replica of a server all that the primary has.
@@ -198,6 +220,10 @@ impl State {
     /// Returns the keys of a replica that is promoted, and notes what they lack.
     pub(crate) fn promote(&mut self, server: usize) -> MemoryNode {
         let (node, shard) = (self.node_of(server), self.shard_of(server));
+        if self.servers[shard].replica.is_optional(self.now) {
+            self.history.late_replica_promoted_at = Some(self.now);
+        }
+
         let (keys, written_at) = self.servers[shard].replica.promote();
         self.lose_writes_since(node, written_at);
         keys
@@ -233,7 +259,7 @@ impl State {
     pub(super) fn is_blocked(&mut self, number: usize) -> bool {
         let words = &self.links[number].commands[0].words;
         let is_refused = self.replicas.forbidden.contains(&"WAIT") || self.refuses_wait(number);
-        if words[0] != "WAIT" || is_refused {
+        if words[0] != "WAIT" || is_refused || self.unblocks_wait(number) {
             return false;
         }
         let (wanted, limit): (usize, Millis) =
@@ -262,6 +288,10 @@ impl State {
     /// Ends a `WAIT`, and returns its reply. One that is not confirmed times out, or ends with an error.
     pub(super) fn end_wait_for_replicas(&mut self, link: usize, wanted: u32) -> String {
         self.tell_role(link);
+        if self.unblocks_wait(link) {
+            return UNBLOCKED.to_owned();
+        }
+
         if self.is_check(link, 0) {
             self.confirm(link);
             let times = self.confirmation_times(link);
@@ -271,7 +301,8 @@ impl State {
             let is_replica = self.now < self.servers[self.links[link].server].read_only_until;
             if self.scenario.sentinels.is_some() && (count < 2 || is_replica) {
                 // Without a sentinel and a replica, `acquire` waits as in a failover.
-                self.delayed_until = self.delayed_until.max(self.now + 2 * self.scenario.timeout);
+                let until = self.now + 2 * self.scenario.timeout;
+                self.delay_client_of(link, Exemption::MissingSentinel, until);
             }
             return format!(":{count}\r\n");
         }
@@ -285,10 +316,14 @@ impl State {
             format!(":{replicas}\r\n")
         } else if self.links[link].executed.is_multiple_of(3) {
             self.count(Situation::WaitFails.name());
-            "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n".to_owned()
+            UNBLOCKED.to_owned()
         } else {
             format!(":{}\r\n", replicas - 1)
         }
+    }
+
+    fn unblocks_wait(&self, link: usize) -> bool {
+        self.servers[self.links[link].server].unblocks_waits && self.confirms_at(link) > self.now
     }
 
     /// Returns whether the command before `next` in the queue of a link, if it is a `WAIT`, is the
@@ -359,6 +394,13 @@ impl State {
         self.history
             .commands_of(token)
             .any(|it| it.node == node && it.role.releases() && is_lost(it.at))
+    }
+
+    /// Returns whether a failover or a crash has undone a grant of this token at the first node.
+    pub(crate) fn loses_grant(&self, token: Token) -> bool {
+        let lost_writes = &self.servers[0].lost_writes;
+        let mut grants = self.history.grants(token);
+        grants.any(|grant| lost_writes.iter().any(|lost| lost.contains(&grant.at)))
     }
 
     pub(super) fn confirms_at(&self, link: usize) -> Millis {

@@ -106,7 +106,7 @@ impl Replica {
     /// Returns whether a new fault may begin. A failover needs a replica that has each write that
     /// counts.
     pub(crate) fn is_healthy(&self, now: Millis) -> bool {
-        let has_fault = now <= self.fault.map_or(0, |it| it.until);
+        let has_fault = self.fault.is_some_and(|it| now <= it.until);
         !has_fault && !self.is_awaiting_promotion() && !self.is_optional(now)
     }
 

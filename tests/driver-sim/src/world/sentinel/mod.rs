@@ -14,6 +14,7 @@ pub(crate) use self::replicas::Replicas;
 use super::state::{RECOVERY, State};
 use crate::choices::Millis;
 use crate::coverage::listed;
+use crate::exemptions::Exemption;
 
 /// The name of the primary at the sentinels.
 pub(crate) const SERVICE: &str = "main";
@@ -208,6 +209,7 @@ impl State {
     /// Promotes a replica, which has these keys, or else all. The old primary goes on taking writes.
     pub(crate) fn replace_primary(&mut self, keys: Option<MemoryNode>) {
         self.failovers += 1;
+        self.servers[0].queue.on_failover(self.now);
         self.note(format_args!(
             "later writes at the old address do not reach the primary"
         ));
@@ -252,15 +254,15 @@ impl State {
     pub(crate) fn expect_failover(&mut self, until: Millis) {
         self.faults_end_at = self.faults_end_at.max(until);
         self.disturb_node(0, until);
+        self.servers[0].queue.on_failover(until);
         // `acquire` waits for this long until replicas have copied the new primary.
         let copy = if self.scenario.has_replicas {
             30_000
         } else {
             0
         };
-        self.delayed_until = self
-            .delayed_until
-            .max(until + RECOVERY + self.scenario.timeout + copy);
+        let recovered_at = until + RECOVERY + self.scenario.timeout + copy;
+        self.delay_all_clients(Exemption::SentinelFailover, recovered_at);
     }
 
     /// Whether the commands of this connection may have faults.
