@@ -141,14 +141,12 @@ const LEFT_OUT: &[&str] = &[
 
 static DEFAULTS: LazyLock<Vec<(String, String)>> = LazyLock::new(|| fields(&Config::default()));
 
-/// Reads the fields from the derived `Debug`, which has all of them.
+/// Reads the fields from `Debug`, which has all of them.
 fn fields(config: &Config) -> Vec<(String, String)> {
     let text = format!("{:?}", config.to_builder());
-    // The last field is a struct, whose fields are settings too.
-    let text = text.replace("plain: PlainSettings {", "");
     let body = text
         .strip_prefix("ConfigBuilder {")
-        .and_then(|body| body.strip_suffix("} }"))
+        .and_then(|body| body.strip_suffix('}'))
         .expect("a struct");
     let mut depth = 0;
     let ends_field = |sign| {

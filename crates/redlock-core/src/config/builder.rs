@@ -1,5 +1,6 @@
 //! Collects the settings of a lease and checks them.
 
+use core::fmt;
 use core::num::NonZeroU32;
 use core::time::Duration;
 
@@ -12,7 +13,7 @@ use crate::restart_guard::RestartGuard;
 const MIN_DURATION: Duration = Duration::from_millis(1);
 
 /// Collects settings; [`build`](Self::build) checks them together.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 #[must_use = "settings take effect when `build` has checked them"]
 pub struct ConfigBuilder {
     ttl: Duration,
@@ -20,6 +21,28 @@ pub struct ConfigBuilder {
     drift: Drift,
     renew_attempts: Option<u32>,
     plain: PlainSettings,
+}
+
+/// Lists all settings side by side.
+impl fmt::Debug for ConfigBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            ttl,
+            attempts,
+            drift,
+            renew_attempts,
+            plain,
+        } = self;
+
+        let mut fields = f.debug_struct("ConfigBuilder");
+        fields
+            .field("ttl", ttl)
+            .field("attempts", attempts)
+            .field("drift", drift)
+            .field("renew_attempts", renew_attempts);
+        plain.add_to(&mut fields);
+        fields.finish()
+    }
 }
 
 /// A drift factor: from the user, or from settings that have been checked.

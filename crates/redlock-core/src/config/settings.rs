@@ -1,5 +1,6 @@
 //! Contains the checked settings.
 
+use core::fmt;
 use core::num::NonZeroU32;
 use core::time::Duration;
 
@@ -26,7 +27,7 @@ const DEFAULT_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// assert_eq!(refused.to_string(), "ttl 2ms is too short: it must be at least 4ms");
 /// # Ok::<(), redlock_core::ConfigError>(())
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Config {
     pub(super) ttl: Ttl,
     pub(super) attempts: NonZeroU32,
@@ -38,7 +39,7 @@ pub struct Config {
 }
 
 /// The settings that have the same type before and after they are checked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct PlainSettings {
     pub(super) retry_delay: Duration,
     pub(super) operation_timeout: Option<Duration>,
@@ -51,6 +52,61 @@ pub(super) struct PlainSettings {
     pub(super) allow_eviction: bool,
     pub(super) wake_on_release: bool,
     pub(super) fencing_by_clock: Option<bool>,
+}
+
+impl PlainSettings {
+    /// Adds these settings to the `Debug` output of their owner.
+    pub(super) fn add_to(&self, fields: &mut fmt::DebugStruct<'_, '_>) {
+        let Self {
+            retry_delay,
+            operation_timeout,
+            renewal,
+            max_hold,
+            hold_at_least,
+            repair,
+            restart_guard,
+            replicas,
+            allow_eviction,
+            wake_on_release,
+            fencing_by_clock,
+        } = self;
+
+        fields
+            .field("retry_delay", retry_delay)
+            .field("operation_timeout", operation_timeout)
+            .field("renewal", renewal)
+            .field("max_hold", max_hold)
+            .field("hold_at_least", hold_at_least)
+            .field("repair", repair)
+            .field("restart_guard", restart_guard)
+            .field("replicas", replicas)
+            .field("allow_eviction", allow_eviction)
+            .field("wake_on_release", wake_on_release)
+            .field("fencing_by_clock", fencing_by_clock);
+    }
+}
+
+/// Lists all settings side by side.
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            ttl,
+            attempts,
+            drift,
+            renew_attempts,
+            plain,
+            store: _,
+        } = self;
+
+        let mut fields = f.debug_struct("Config");
+        fields
+            .field("ttl", ttl)
+            .field("attempts", attempts)
+            .field("drift", drift)
+            .field("renew_attempts", renew_attempts);
+        plain.add_to(&mut fields);
+        fields.finish()
+    }
 }
 
 /// The kind of nodes, which decides the defaults of `operation_timeout` and `fencing_by_clock`.

@@ -7,6 +7,7 @@ mod acquire;
 mod fencing;
 mod held;
 mod lag;
+mod last_pause;
 mod nodes;
 mod outbox;
 mod output;
@@ -17,7 +18,7 @@ mod restore;
 mod timers;
 mod unacknowledged;
 
-pub use self::acquire::node_pause::NodePause;
+pub use last_pause::NodePause;
 pub use machine::{LeaseMachine, LeaseState};
 pub use output::{Event, MachineStats, Output, TimerKind};
 pub use phase::Patience;

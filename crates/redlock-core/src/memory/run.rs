@@ -8,21 +8,30 @@ use super::clock::{Reading, between};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Run {
     restarts: u64,
-    /// `None` before the first restart, and after each one until a call tells the time.
-    started: Option<Reading>,
+    last_restart: LastRestart,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+enum LastRestart {
+    /// It was never restarted.
+    #[default]
+    Never,
+    /// It was restarted, and no call has told it the time since.
+    NotTimed,
+    At(Reading),
 }
 
 impl Run {
     /// Restarts the server. The new run starts at the next [`begin`](Self::begin).
     pub(super) const fn restart(&mut self) {
         self.restarts += 1;
-        self.started = None;
+        self.last_restart = LastRestart::NotTimed;
     }
 
     /// Starts the run at `now` if the server was restarted. Otherwise does nothing.
     pub(super) fn begin(&mut self, now: Reading) {
-        if self.restarts > 0 {
-            self.started.get_or_insert(now);
+        if self.last_restart == LastRestart::NotTimed {
+            self.last_restart = LastRestart::At(now);
         }
     }
 
@@ -31,10 +40,10 @@ impl Run {
     }
 
     pub(super) fn uptime(&self, now: Reading) -> Duration {
-        match self.started {
-            Some(start) => between(start, now),
-            None if self.restarts == 0 => Duration::MAX,
-            None => Duration::ZERO,
+        match self.last_restart {
+            LastRestart::Never => Duration::MAX,
+            LastRestart::NotTimed => Duration::ZERO,
+            LastRestart::At(start) => between(start, now),
         }
     }
 }

@@ -9,7 +9,7 @@
 mod admission;
 pub(super) mod attempt_report;
 mod hint;
-pub(super) mod node_pause;
+mod node_pause;
 mod overdue;
 mod skip;
 mod stale;

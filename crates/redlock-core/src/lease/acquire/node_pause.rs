@@ -9,35 +9,10 @@ use core::time::Duration;
 
 use super::attempt_report::AttemptFailure;
 use crate::cause::{Cause, Problem};
+use crate::lease::last_pause::NodePause;
 use crate::lease::phase::{Acquiring, Attempt, DueAttempt, Phase, Stage};
 use crate::lease::{LeaseMachine, Patience};
 use crate::time::Instant;
-
-/// The pause that an acquire has met last. For `redlock-driver`, and not part of the API.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub struct NodePause {
-    /// When the first attempt was sent that it has refused.
-    pub since: Instant,
-    /// Whether it counts towards the limit of a caller, as the wait for a late replica does.
-    pub is_for_replica: bool,
-    gives_up_at: Instant,
-    /// When the acquire has last met it, or waited for its end.
-    last_met_at: Instant,
-    /// The attempts that the acquire does not get back, because they came before this pause and
-    /// after another. Otherwise pauses that recur would let it go on for ever.
-    used_attempts: u32,
-}
-
-impl NodePause {
-    /// Ends a call at a server that restarts again and again, unless the caller has asked for more
-    /// time. Each pause has this limit anew.
-    pub const MAX_WAIT: Duration = Duration::from_secs(30);
-
-    /// Pauses with less time between them count as one, as those of a crash loop do.
-    const MIN_GAP: Duration = Duration::from_secs(2);
-}
 
 impl LeaseMachine {
     /// Returns the pause for whose end the attempt waits that is due.
@@ -75,8 +50,8 @@ impl LeaseMachine {
 
         let pause = acquiring.meet_pause(now, sent_at, is_for_replica);
         let refused_at = match acquiring.limit_in_pause() {
-            Some(limit) if is_paused => limit.min(pause.gives_up_at),
-            Some(_) | None => pause.gives_up_at,
+            Some(limit) if is_paused => limit.min(pause.gives_up_at()),
+            Some(_) | None => pause.gives_up_at(),
         };
         if now >= refused_at {
             return self.fail_in_pause();
@@ -113,7 +88,7 @@ impl Acquiring {
     /// Gives the acquire back the attempts and the time that it has lost in a pause `since` then.
     pub(super) fn resume(&mut self, now: Instant, since: Instant, operation_timeout: Duration) {
         if let Some(pause) = &mut self.node_pause {
-            pause.last_met_at = now;
+            pause.on_met(now);
         }
 
         self.reset_attempts(operation_timeout);
@@ -137,20 +112,11 @@ impl Acquiring {
             Patience::Until(end) => end.max(longest),
             Patience::Attempts(_) => longest,
         };
-        let pause = self.node_pause.get_or_insert_with(|| {
-            Box::new(NodePause {
-                since: sent_at,
-                is_for_replica,
-                gives_up_at,
-                last_met_at: now,
-                used_attempts: 0,
-            })
-        });
+        let first = || Box::new(NodePause::new(now, sent_at, gives_up_at));
+        let pause = self.node_pause.get_or_insert_with(first);
 
-        let is_another_pause = sent_at.saturating_since(pause.last_met_at) >= NodePause::MIN_GAP;
-        if is_another_pause {
-            pause.gives_up_at = gives_up_at;
-            pause.used_attempts = self.scheduled_attempts.saturating_sub(1);
+        if pause.was_over_at(sent_at) {
+            pause.begin_again(gives_up_at, self.scheduled_attempts.saturating_sub(1));
         }
 
         // The count begins again after each refusal, so other attempts lie in between.
@@ -158,7 +124,7 @@ impl Acquiring {
             pause.since = sent_at;
         }
         pause.is_for_replica = is_for_replica;
-        pause.last_met_at = now;
+        pause.on_met(now);
         **pause
     }
 
@@ -169,7 +135,7 @@ impl Acquiring {
     }
 
     fn reset_attempts(&mut self, operation_timeout: Duration) {
-        let scheduled_attempts = self.node_pause.as_ref().map_or(0, |it| it.used_attempts);
+        let scheduled_attempts = self.node_pause.as_ref().map_or(0, |it| it.used_attempts());
 
         *self = Self {
             scheduled_attempts,

@@ -32,7 +32,7 @@ pub(crate) struct ShardState<S> {
     awaits_read: bool,
     /// The primary was replaced at the last tick.
     was_replaced: bool,
-    /// A reply has said that slots have moved or have no primary, or the primary is silent.
+    /// A reply since the last tick has said that slots have moved or have no primary.
     doubts_map: bool,
     /// When the last reply has come, or the last ping was sent.
     last_contact: Instant,
@@ -75,6 +75,15 @@ pub(crate) enum PrimaryStatus {
     Renamed,
     /// Other servers have all its slots.
     Replaced,
+}
+
+/// What a tick has found out about the primary.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TickOutcome {
+    /// The map may be outdated.
+    pub(crate) doubts_map: bool,
+    /// It is replaced and does not reply.
+    pub(crate) is_gone: bool,
 }
 
 /// What the task that monitors the cluster learns from a tick.
@@ -222,15 +231,15 @@ impl<S> ShardState<S> {
 
 /// Failovers.
 impl<S> ShardState<S> {
-    /// Measures for how long the primary has been silent, and returns whether it is gone: replaced,
-    /// and not replying. `is_waiting` says that the node lacks a connection or a reply.
+    /// Measures for how long the primary has been silent, and returns what follows from that.
+    /// `is_waiting` says that the node lacks a connection or a reply.
     pub(crate) fn on_tick(
         &mut self,
         now: Instant,
         is_waiting: bool,
         status: PrimaryStatus,
         out: &mut Outbox<S>,
-    ) -> bool {
+    ) -> TickOutcome {
         let is_replaced = status == PrimaryStatus::Replaced;
 
         // `CLUSTER FAILOVER` pauses a primary until it hears of the new primary, which other members
@@ -240,11 +249,15 @@ impl<S> ShardState<S> {
         }
         self.was_replaced = is_replaced;
 
+        let mut outcome = TickOutcome {
+            doubts_map: mem::take(&mut self.doubts_map),
+            is_gone: false,
+        };
         // Silence means nothing if no reply is expected. That of a replaced primary is measured
         // anyway, so that its connections get closed.
         if !is_waiting && !is_replaced {
             self.silence = None;
-            return false;
+            return outcome;
         }
 
         let silence = self.silence.get_or_insert(ShardSilence {
@@ -254,29 +267,24 @@ impl<S> ShardState<S> {
         let is_too_long = now.saturating_since(silence.since) >= MAX_SILENCE;
         // A silent primary that is still in the map may have been replaced.
         if !is_replaced {
-            self.doubts_map |= is_too_long;
-            return false;
+            outcome.doubts_map |= is_too_long;
+            return outcome;
         }
 
         // On a busy runtime, redirects may arrive long before the task reads them. So time alone
         // does not show that the primary is gone: the task must also have read several times.
         if self.awaits_read {
-            return false;
+            return outcome;
         }
 
         if silence.reads < MAX_SILENT_READS {
             silence.reads += 1;
             self.awaits_read = true;
             out.push(Output::ReportRead);
-            return false;
+        } else {
+            outcome.is_gone = is_too_long;
         }
-
-        is_too_long
-    }
-
-    /// Returns whether the map may be outdated, by the last tick and the replies before it.
-    pub(crate) fn take_doubt_of_map(&mut self) -> bool {
-        mem::take(&mut self.doubts_map)
+        outcome
     }
 
     /// Notes that the task has carried out [`Output::ReportRead`].
@@ -343,13 +351,20 @@ mod tests {
         let mut shard = ShardState::new(Arc::default());
         let out = &mut Outbox::new();
         for (now, expected) in [(0, false), (199, false), (200, true)] {
-            shard.on_tick(at(now), true, PrimaryStatus::Current, out);
-            assert_eq!(shard.take_doubt_of_map(), expected);
+            assert_eq!(
+                shard
+                    .on_tick(at(now), true, PrimaryStatus::Current, out)
+                    .doubts_map,
+                expected
+            );
         }
 
         shard.on_try_ended(at(201), &entry(1, set(1, 1)).end_try(Ok(Reply::Ok)));
-        shard.on_tick(at(202), true, PrimaryStatus::Current, out);
-        assert!(!shard.take_doubt_of_map());
+        assert!(
+            !shard
+                .on_tick(at(202), true, PrimaryStatus::Current, out)
+                .doubts_map
+        );
     }
 
     #[test]
@@ -363,7 +378,9 @@ mod tests {
                 if outputs(out) == [Output::ReportRead] {
                     shard.on_read();
                 }
-                shard.on_tick(at(*now), true, PrimaryStatus::Replaced, out)
+                shard
+                    .on_tick(at(*now), true, PrimaryStatus::Replaced, out)
+                    .is_gone
             });
             assert_eq!(gone_at, Some(expected));
         }

@@ -16,7 +16,6 @@ mod tracked_key;
 mod tests;
 
 use std::sync::{Arc, Mutex};
-use std::task::Poll;
 use std::time::Duration;
 
 use redis::{PushInfo, PushKind, Value};
@@ -48,6 +47,18 @@ pub(crate) struct TrackingConnection<R: Connect> {
     /// How long watches wait for a connection.
     timeout: Mutex<Duration>,
     state: Mutex<TrackingState<R::Connection>>,
+}
+
+/// A connection to read a key with, if there is one.
+enum Lookup<C> {
+    Found {
+        connection: C,
+        generation: u64,
+    },
+    /// It is being opened. All subscribers are woken when that has ended.
+    Pending,
+    /// There will be none soon.
+    Unavailable,
 }
 
 impl<R: Connect> TrackingConnection<R> {
@@ -98,27 +109,27 @@ impl<R: Connect> TrackingConnection<R> {
         self.change(|_| Some(TrackingPhase::Closed));
     }
 
-    /// Returns the connection with its generation, or `None` if there will be none soon. Starts to
-    /// open one if there is none. All subscribers are woken when that has ended.
-    fn get_or_connect(self: &Arc<Self>) -> Poll<Option<(R::Connection, u64)>> {
+    /// Finds the connection. Starts to open one if there is none.
+    fn get_or_connect(self: &Arc<Self>) -> Lookup<R::Connection> {
         let now = self.runtime.now();
         let mut state = lock(&self.state);
         if state.is_unavailable(now) {
-            return Poll::Ready(None);
+            return Lookup::Unavailable;
         }
 
         match state.phase() {
-            TrackingPhase::Up { connection, .. } => {
-                Poll::Ready(Some((connection.clone(), state.generation())))
-            }
-            TrackingPhase::Connecting { .. } => Poll::Pending,
-            TrackingPhase::Closed => Poll::Ready(None),
+            TrackingPhase::Up { connection, .. } => Lookup::Found {
+                connection: connection.clone(),
+                generation: state.generation(),
+            },
+            TrackingPhase::Connecting { .. } => Lookup::Pending,
+            TrackingPhase::Closed => Lookup::Unavailable,
             TrackingPhase::Idle | TrackingPhase::BackingOff(_) => {
                 let generation = state.connect();
                 drop(state);
 
                 self.start_task(generation);
-                Poll::Pending
+                Lookup::Pending
             }
         }
     }

@@ -10,8 +10,8 @@ use futures_util::future::BoxFuture;
 use redis::{Value, cmd};
 use redlock_core::{Cause, CauseKind, ErrorClass, Problem};
 
-use super::TrackingConnection;
 use super::state::Subscriber;
+use super::{Lookup, TrackingConnection};
 use crate::redis::codec;
 use crate::redis::connect::backoff;
 use crate::redis::socket::{Connect, Connection as _};
@@ -200,9 +200,13 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
 
         loop {
             match &mut self.step {
-                WatchStep::Read => match ready!(self.tracking.get_or_connect()) {
-                    Some((connection, generation)) => self.start_read(connection, generation),
-                    None => self.step = WatchStep::Ended,
+                WatchStep::Read => match self.tracking.get_or_connect() {
+                    Lookup::Found {
+                        connection,
+                        generation,
+                    } => self.start_read(connection, generation),
+                    Lookup::Pending => return Poll::Pending,
+                    Lookup::Unavailable => self.step = WatchStep::Ended,
                 },
                 WatchStep::Reading { generation, reply } => {
                     let generation = *generation;

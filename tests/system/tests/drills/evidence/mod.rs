@@ -3,6 +3,7 @@
 mod dead;
 mod late_leader;
 mod rolling;
+mod unannounced;
 mod zones;
 
 use std::time::Duration;

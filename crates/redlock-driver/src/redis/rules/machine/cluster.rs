@@ -140,14 +140,14 @@ impl<S> NodeMachine<S> {
         let NodeKind::Shard(shard) = &mut self.kind else {
             return ShardHealth::default();
         };
-        let is_gone = shard.on_tick(now, is_waiting, status, &mut self.out);
-        let doubts_map = shard.take_doubt_of_map();
-        if is_gone {
+        let outcome = shard.on_tick(now, is_waiting, status, &mut self.out);
+
+        if outcome.is_gone {
             self.leave_replaced_primary(now);
         }
 
         ShardHealth {
-            doubts_map,
+            doubts_map: outcome.doubts_map,
             is_waiting,
             is_watching,
             has_requests: self.unanswered() > 0 || self.has_pending_releases(),

@@ -28,7 +28,7 @@ impl<S> NodeMachine<S> {
         if self.protections.next_key_check().is_none_or(|at| now < at) {
             return;
         }
-        let checked_at = self.protections.watches().checked_at();
+        let checked_at = self.protections.keys_checked_at();
         let replied_at = self.connections.replied_at();
         let is_replying = replied_at.is_some_and(|at| at > checked_at);
         let Some(check) = self.protections.take_key_check(now, &mut self.out) else {
@@ -68,7 +68,7 @@ impl<S> NodeMachine<S> {
         }
 
         let idle_from = self.silence.idle_from();
-        for check in self.protections.watches().take_further_checks(now) {
+        for check in self.protections.take_further_key_checks(now) {
             self.enqueue(now, check, None, SendOptions::default());
         }
         self.silence.on_key_check(idle_from);

@@ -11,7 +11,7 @@ use crate::redis::rules::outbox::Output;
 use crate::redis::rules::phase::Phase;
 use crate::redis::rules::pipeline::{BatchId, Pipeline, ReplicaConfirmation};
 use crate::redis::rules::requests::repeated_releases::LastTry;
-use crate::redis::rules::sentinel::ConfirmationScope;
+use crate::redis::rules::sentinel::{ConfirmationScope, WaitPermission};
 use crate::redis::sentinel::{SentinelVerdict, View, ViewChange, failover_cause};
 use crate::request::Request;
 
@@ -125,8 +125,14 @@ impl<S> NodeMachine<S> {
         }
 
         if let Some(confirmation) = confirmation {
-            for output in evidence.on_confirmation(now, view, batch, confirmation) {
-                self.out.push(output);
+            let findings = evidence.on_confirmation(now, view, batch, confirmation);
+            for name in findings.seen_again {
+                self.out.push(Output::ReplicaOnline(name));
+            }
+            match findings.wait {
+                WaitPermission::Refused(cause) => self.out.push(Output::WaitRefusal(Some(cause))),
+                WaitPermission::Restored => self.out.push(Output::WaitRefusal(None)),
+                WaitPermission::Unchanged => {}
             }
         }
         self.ask_for_evidence(now);

@@ -136,12 +136,8 @@ impl<S> NodeProtections<S> {
     }
 
     #[inline]
-    pub(crate) const fn restart(&mut self) -> &mut RestartState {
-        &mut self.restart
-    }
-
-    pub(crate) const fn watches(&mut self) -> &mut LeaseWatches<S> {
-        &mut self.watches
+    pub(crate) const fn restart(&self) -> &RestartState {
+        &self.restart
     }
 
     /// Returns whether the primary behind a plain URL may have had a replica, which may replace it.
@@ -700,6 +696,37 @@ impl<S> NodeProtections<S> {
         let check = self.watches.take_check(now)?;
         out.wake_at_earliest(self.next_key_check());
         Some(check)
+    }
+
+    /// Returns when the last key check was made.
+    pub(crate) const fn keys_checked_at(&self) -> Instant {
+        self.watches.checked_at()
+    }
+
+    /// Returns the key checks that are due beside the regular one.
+    pub(crate) fn take_further_key_checks(&mut self, now: Instant) -> Vec<Request> {
+        self.watches.take_further_checks(now)
+    }
+
+    /// Removes the watch of a lease, and returns the receiver of its reply.
+    pub(crate) fn cancel_watch(&mut self, id: RequestId) -> Option<S> {
+        self.watches.cancel(id)
+    }
+
+    /// Fails all watches, because the node has stopped.
+    pub(crate) fn stop_watches(&mut self, cause: &Cause, out: &mut Outbox<S>) {
+        self.watches.stop(cause, out);
+    }
+
+    /// Turns the reply to a restore into a refusal, unless it counts. `is_marked` was read behind
+    /// it.
+    pub(crate) fn judge_restore(
+        &mut self,
+        now: Instant,
+        ended: EndedTry<S>,
+        is_marked: bool,
+    ) -> EndedTry<S> {
+        self.restart.judge_restore(now, ended, is_marked)
     }
 
     /// Takes the reply to a key check. During the restart guard, keys are missing until they are

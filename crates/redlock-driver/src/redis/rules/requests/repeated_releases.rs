@@ -60,6 +60,14 @@ enum Refusal {
     ByServer,
 }
 
+/// What follows one try of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AfterTry {
+    Done,
+    /// It is a release that may have left its key.
+    Repeat(LastTry),
+}
+
 /// How the last try of a release has ended. The pauses are shorter if the server replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LastTry {
@@ -98,17 +106,16 @@ impl<S> PendingReleases<S> {
         }
     }
 
-    /// Takes the result of a try of any request. Returns how it has ended, if it is a release that
-    /// may have left its key.
+    /// Takes the result of a try of any request, and returns what follows.
     #[inline]
-    pub(crate) fn on_try_ended(&mut self, now: Instant, ended: &EndedTry<S>) -> Option<LastTry> {
+    pub(crate) fn on_try_ended(&mut self, now: Instant, ended: &EndedTry<S>) -> AfterTry {
         match ended.entry().request.role {
             Role::Release => self.on_release_ended(now, ended),
             Role::Acquire => {
                 self.on_acquire_ended(ended);
-                None
+                AfterTry::Done
             }
-            Role::Extend | Role::Other => None,
+            Role::Extend | Role::Other => AfterTry::Done,
         }
     }
 
@@ -137,9 +144,9 @@ impl<S> PendingReleases<S> {
         self.refused.insert(token, refusal);
     }
 
-    /// Records the result of a release, and returns how it has ended if it needs another try.
+    /// Records the result of a release, and returns whether it needs another try.
     #[inline]
-    fn on_release_ended(&mut self, now: Instant, ended: &EndedTry<S>) -> Option<LastTry> {
+    fn on_release_ended(&mut self, now: Instant, ended: &EndedTry<S>) -> AfterTry {
         self.remember(now, ended);
         if ended.reply().is_ok() {
             self.confirmed += 1;
@@ -148,21 +155,25 @@ impl<S> PendingReleases<S> {
         // The release was cancelled, or a copy has taken its place.
         let entry = ended.entry();
         if !entry.is_open_release() {
-            return None;
+            return AfterTry::Done;
         }
 
-        let token = entry.request.token?;
+        let Some(token) = entry.request.token else {
+            return AfterTry::Done;
+        };
         let was_never_stored = self.refused.remove(&token).is_some();
         if was_never_stored {
-            return None;
+            return AfterTry::Done;
         }
 
         match ended.reply() {
-            Ok(Reply::Error(error)) if is_transient(error) => Some(LastTry::Replied),
-            Ok(_) => None,
+            Ok(Reply::Error(error)) if is_transient(error) => AfterTry::Repeat(LastTry::Replied),
+            Ok(_) => AfterTry::Done,
             // The primary has executed the release, and its replicas get it when they catch up.
-            Err(Fault::Unknown(cause)) if cause.kind() == CauseKind::NotReplicated => None,
-            Err(_) => Some(LastTry::NoReply),
+            Err(Fault::Unknown(cause)) if cause.kind() == CauseKind::NotReplicated => {
+                AfterTry::Done
+            }
+            Err(_) => AfterTry::Repeat(LastTry::NoReply),
         }
     }
 

@@ -7,9 +7,9 @@ use crate::redis::testing::{delete, extend, set};
 
 const LOST: Fault = Fault::Unknown(Cause::new(CauseKind::Disconnected));
 const NOT_REPLICATED: Fault = Fault::Unknown(Cause::new(CauseKind::NotReplicated));
-const REPEAT: Option<LastTry> = Some(LastTry::NoReply);
+const REPEAT: AfterTry = AfterTry::Repeat(LastTry::NoReply);
 
-fn fail(releases: &mut PendingReleases<()>, request: Request, fault: Fault) -> Option<LastTry> {
+fn fail(releases: &mut PendingReleases<()>, request: Request, fault: Fault) -> AfterTry {
     releases.on_request(&request);
     releases.on_try_ended(at(0), &entry(1, request).end_try(Err(fault)))
 }
@@ -50,11 +50,11 @@ fn sent(releases: &mut PendingReleases<()>, now: u64, room: usize) -> usize {
 fn release_is_repeated_unless_its_result_is_final() {
     let error = |code| Ok(Reply::Error(ServerError::new(code, "")));
     for (result, expected) in [
-        (Ok(Reply::Int(1)), None),
-        (Ok(Reply::Int(0)), None),
-        (error("WRONGTYPE"), None),
-        (Err(NOT_REPLICATED), None),
-        (error("LOADING"), Some(LastTry::Replied)),
+        (Ok(Reply::Int(1)), AfterTry::Done),
+        (Ok(Reply::Int(0)), AfterTry::Done),
+        (error("WRONGTYPE"), AfterTry::Done),
+        (Err(NOT_REPLICATED), AfterTry::Done),
+        (error("LOADING"), AfterTry::Repeat(LastTry::Replied)),
         (Err(LOST), REPEAT),
         (Err(NOT_EXECUTED), REPEAT),
     ] {
@@ -69,8 +69,8 @@ fn release_is_repeated_unless_its_result_is_final() {
 #[test]
 fn acquire_and_extension_are_not_repeated() {
     let releases = &mut PendingReleases::new(false);
-    assert_eq!(fail(releases, set(1, 10), LOST), None);
-    assert_eq!(fail(releases, extend(1, 10), LOST), None);
+    assert_eq!(fail(releases, set(1, 10), LOST), AfterTry::Done);
+    assert_eq!(fail(releases, extend(1, 10), LOST), AfterTry::Done);
 }
 
 #[test]
@@ -81,15 +81,15 @@ fn release_that_is_cancelled_or_has_a_copy_is_not_repeated() {
 
     for release in [cancelled, copied] {
         let next = PendingReleases::new(false).on_try_ended(at(0), &release.end_try(Err(LOST)));
-        assert_eq!(next, None);
+        assert_eq!(next, AfterTry::Done);
     }
 }
 
 #[test]
 fn release_is_repeated_after_a_refused_repair_but_not_after_a_refused_acquire() {
-    for (acquire, expected) in [(repair(), REPEAT), (set(1, 10), None)] {
+    for (acquire, expected) in [(repair(), REPEAT), (set(1, 10), AfterTry::Done)] {
         let releases = &mut PendingReleases::new(false);
-        assert_eq!(fail(releases, acquire, NOT_EXECUTED), None);
+        assert_eq!(fail(releases, acquire, NOT_EXECUTED), AfterTry::Done);
         assert_eq!(fail(releases, delete(1, 10), NOT_EXECUTED), expected);
     }
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use redlock_core::{Cause, Instant};
 
-use crate::redis::rules::outbox::Output;
 use crate::redis::sentinel::rules::{KnownReplicas, View};
 
 /// Which replies of one node the reports have yet to cover.
@@ -29,6 +28,15 @@ struct UncoveredReplies {
     last_at: Instant,
 }
 
+/// What the reply to a `WAIT` says about the permission to send it.
+#[derive(Debug, PartialEq)]
+pub(crate) enum WaitPermission {
+    Unchanged,
+    Refused(Cause),
+    /// It was refused on an earlier connection, and is accepted on this one.
+    Restored,
+}
+
 impl ReportCoverage {
     /// Returns whether the reports are enough for a reply that was read at this time.
     #[inline]
@@ -47,16 +55,22 @@ impl ReportCoverage {
         may_list && may_wait
     }
 
-    /// Notes whether the server has refused a `WAIT` on this connection. Returns the news about the
-    /// permission: a refusal, or the end of one on an earlier connection.
-    pub(super) fn on_wait(&mut self, generation: u64, refusal: Option<Cause>) -> Option<Output> {
+    /// Notes whether the server has refused a `WAIT` on this connection.
+    pub(super) fn on_wait(&mut self, generation: u64, refusal: Option<Cause>) -> WaitPermission {
         if let Some(cause) = refusal {
-            self.wait_refused_on = self.wait_refused_on.max(Some(generation));
-            return Some(Output::WaitRefusal(Some(cause)));
+            if self.wait_refused_on.is_none_or(|last| generation > last) {
+                self.wait_refused_on = Some(generation);
+            }
+            return WaitPermission::Refused(cause);
         }
 
-        let ended_refusal = self.wait_refused_on.take_if(|last| generation > *last);
-        ended_refusal.map(|_| Output::WaitRefusal(None))
+        match self.wait_refused_on {
+            Some(refused_on) if generation > refused_on => {
+                self.wait_refused_on = None;
+                WaitPermission::Restored
+            }
+            _ => WaitPermission::Unchanged,
+        }
     }
 
     /// Notes that a reply was read which needs further reports.

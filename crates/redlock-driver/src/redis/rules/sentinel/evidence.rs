@@ -15,9 +15,8 @@ use std::time::Duration;
 
 use redlock_core::{Instant, Reply};
 
-use super::coverage::ReportCoverage;
+use super::coverage::{ReportCoverage, WaitPermission};
 use super::held_reply::{ExpiredReply, HeldReply};
-use crate::redis::rules::outbox::Output;
 use crate::redis::rules::pipeline::{
     BatchId, EndedTry, Entry, Liveness, Pipeline, ReplicaConfirmation, Wait, wait_timeout,
 };
@@ -48,6 +47,13 @@ pub(crate) enum ConfirmationScope {
     /// Those whose replies are held and have had no confirmation query. The others wait for the
     /// next review.
     NotAsked,
+}
+
+/// What a confirmation has shown that concerns all nodes with the same sentinels.
+pub(crate) struct ConfirmationFindings {
+    /// The replicas that are online, and were left out until they are seen again.
+    pub(crate) seen_again: Vec<Arc<str>>,
+    pub(crate) wait: WaitPermission,
 }
 
 /// The result of a review.
@@ -242,15 +248,14 @@ impl<S> Evidence<S> {
         failed.confirming.len() + needed_behind.count()
     }
 
-    /// Takes the result of the confirmation query at the end of a batch. Returns what it has shown
-    /// that concerns all nodes with the same sentinels.
+    /// Takes the result of the confirmation query at the end of a batch.
     pub(crate) fn on_confirmation(
         &mut self,
         now: Instant,
         view: &View,
         batch: BatchId,
         mut confirmation: ReplicaConfirmation,
-    ) -> Vec<Output> {
+    ) -> ConfirmationFindings {
         let mut is_enough = true;
         for held in self
             .held
@@ -269,18 +274,25 @@ impl<S> Evidence<S> {
             self.review_at = Some(now);
         }
 
-        let mut outputs = replicas_seen_again(view, &confirmation);
-        let refusal = confirmation.refusal.take();
-        match self.coverage.on_wait(batch.generation, refusal) {
+        let seen_again = replicas_seen_again(view, &confirmation);
+        let wait = self
+            .coverage
+            .on_wait(batch.generation, confirmation.refusal.take());
+        match wait {
+            WaitPermission::Unchanged if is_enough => self.failed_confirmation = None,
+            WaitPermission::Unchanged => self.on_confirmation_failed(now, confirmation),
             // Such a query has only tested the permission, and is no sign of a failover.
-            Some(permission) => outputs.push(permission),
-            None if is_enough => self.failed_confirmation = None,
-            None => {
-                self.failed_confirmation = Some(confirmation);
-                self.failed_at = self.failed_at.max(Some(now));
-            }
+            WaitPermission::Refused(_) | WaitPermission::Restored => {}
         }
-        outputs
+
+        ConfirmationFindings { seen_again, wait }
+    }
+
+    fn on_confirmation_failed(&mut self, now: Instant, confirmation: ReplicaConfirmation) {
+        self.failed_confirmation = Some(confirmation);
+        if self.failed_at.is_none_or(|last| now > last) {
+            self.failed_at = Some(now);
+        }
     }
 }
 
@@ -395,9 +407,9 @@ fn has_counted_left_out_replica(view: &View, confirmation: &ReplicaConfirmation)
         .any(|name| candidates.leaves_out(GRANT, name))
 }
 
-/// Returns an output for each replica that a confirmation query has found online, and that is left
-/// out until it is seen.
-fn replicas_seen_again(view: &View, confirmation: &ReplicaConfirmation) -> Vec<Output> {
+/// Returns the replicas that a confirmation query has found online, and that are left out until
+/// they are seen.
+fn replicas_seen_again(view: &View, confirmation: &ReplicaConfirmation) -> Vec<Arc<str>> {
     let Some(candidates) = view.candidates() else {
         return Vec::new();
     };
@@ -405,7 +417,7 @@ fn replicas_seen_again(view: &View, confirmation: &ReplicaConfirmation) -> Vec<O
     let online = confirmation.confirming.iter().chain(&confirmation.behind);
     online
         .filter(|name| candidates.is_unseen(name))
-        .map(|name| Output::ReplicaOnline(Arc::clone(name)))
+        .cloned()
         .collect()
 }
 

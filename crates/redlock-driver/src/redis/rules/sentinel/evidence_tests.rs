@@ -297,12 +297,15 @@ fn other_reports_are_enough_up_to_the_connection_that_has_refused_wait() {
 #[test]
 fn refusal_ends_when_a_later_connection_accepts_wait() {
     let view = partial(100);
-    for (generation, expected) in [(2, vec![]), (3, vec![Output::WaitRefusal(None)])] {
+    for (generation, expected) in [
+        (2, WaitPermission::Unchanged),
+        (3, WaitPermission::Restored),
+    ] {
         let evidence = &mut holding(grant());
         evidence.on_confirmation(NOW, &view, BATCH, refused());
-        let outputs = evidence.on_confirmation(NOW, &view, batch(generation, 6), confirmed_by(""));
+        let findings = evidence.on_confirmation(NOW, &view, batch(generation, 6), confirmed_by(""));
 
-        assert_eq!(outputs, expected);
+        assert_eq!(findings.wait, expected);
         assert_eq!(counts(evidence, &view), generation == 2);
     }
 }
@@ -571,13 +574,12 @@ fn confirmation_reports_an_unseen_replica_that_is_online() {
     };
 
     for (confirmation, seen_again) in [
-        (confirmed_by(BOTH), Some("b:1")),
-        (behind, Some("b:1")),
-        (confirmed_by("a:1"), None),
+        (confirmed_by(BOTH), "b:1"),
+        (behind, "b:1"),
+        (confirmed_by("a:1"), ""),
     ] {
-        let outputs = holding(grant()).on_confirmation(NOW, &view, BATCH, confirmation);
-        let expected = seen_again.map(|name| Output::ReplicaOnline(name.into()));
-        assert_eq!(outputs, Vec::from_iter(expected));
+        let findings = holding(grant()).on_confirmation(NOW, &view, BATCH, confirmation);
+        assert_eq!(findings.seen_again.join(" "), seen_again);
     }
 }
 

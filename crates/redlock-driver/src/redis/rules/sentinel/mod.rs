@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use redlock_core::Instant;
 
+pub(super) use self::coverage::WaitPermission;
 pub(super) use self::evidence::{ConfirmationScope, Evidence};
 use self::held_reply::HeldReply;
 use super::connections::set::ConnectionSet;

@@ -406,3 +406,31 @@ async fn connection_closed_at_a_syntax_leads_to_the_next_syntax() {
         ["DELIFEQ 01"]
     );
 }
+
+/// After a reply that shows nothing, the next extension probes again.
+#[tokio::test(start_paused = true)]
+async fn unclear_reply_to_delifeq_is_ignored() {
+    for reply in [
+        error_reply("LOADING"),
+        error_reply("NOPERM no"),
+        error_reply("ERR any"),
+        Value::Int(0),
+        Value::Okay,
+        Value::Nil,
+    ] {
+        let (rig, takes) = (rig([]), VALKEY_9.without_scripts());
+        let sent = send(&rig.1, &extend(1, 1_000)).await;
+        for reply in [error_reply("NOPERM no"), reply.clone(), Value::Int(1)] {
+            rig.0.reply(0, rig.0.calls(0).len() - 1, Ok(reply));
+            settle().await;
+        }
+        assert_eq!(sent.await.unwrap(), Ok(Reply::Int(1)));
+        assert_eq!(
+            rig.0.calls(0),
+            ["EVAL 01", "DELIFEQ -", "EVALSHA 01"],
+            "{reply:?}"
+        );
+        let (_, calls) = ask(&rig, 0, takes, &extend(1, 1_000)).await;
+        assert_eq!(calls, ["EVALSHA 01", "DELIFEQ -", "SETIFEQ 01"]);
+    }
+}
