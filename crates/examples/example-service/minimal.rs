@@ -27,9 +27,7 @@ async fn ship(
         return (StatusCode::OK, "shipped\n");
     };
     match error.downcast_ref::<Error>() {
-        Some(Error::NotAcquired(failure)) if failure.is_taken() => {
-            (StatusCode::CONFLICT, "in progress\n")
-        }
+        Some(error) if error.is_taken() => (StatusCode::CONFLICT, "in progress\n"),
         _ => {
             eprintln!("{error:#}");
             (StatusCode::SERVICE_UNAVAILABLE, "try again later\n")

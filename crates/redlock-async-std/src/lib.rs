@@ -37,7 +37,7 @@
 //! | task | where |
 //! | --- | --- |
 //! | set the ttl, timeouts and attempts | [`ConfigBuilder`], from [`Config::builder`] |
-//! | handle an error. Print it with `{}`, which names the server and the cause | [`Error`], [`RunError`], [`NotAcquired::is_taken`] |
+//! | handle an error. Print it with `{}`, which names the server and the cause | [`Error`], [`RunError`], [`Error::is_taken`] |
 //! | connect to Sentinel or a Cluster, or with TLS (feature `rustls`) | [`Address`] |
 //! | lock several resources, or one of several | [`Locks`], [`AnyLock`] |
 //! | lease the items of a queue | the module `claims`, with the feature `claims` |
@@ -150,7 +150,7 @@ pub type Manager = redlock_driver::Manager<AsyncStd>;
 /// async fn report_unless_taken(manager: &Manager) -> Result<(), Error> {
 ///     let lease = match manager.lock("lock:report").acquire().await {
 ///         Ok(lease) => lease,
-///         Err(Error::NotAcquired(failure)) if failure.is_taken() => return Ok(()),
+///         Err(error) if error.is_taken() => return Ok(()),
 ///         Err(error) => return Err(error),
 ///     };
 ///     lease.run(write_report()).await?;

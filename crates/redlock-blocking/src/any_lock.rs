@@ -69,7 +69,7 @@ impl AnyLock {
     }
 
     /// Takes a fencing token with each lease. All resources share the counter.
-    pub fn fencing(self, key: impl Into<Arc<str>>) -> Self {
+    pub fn fencing(self, key: impl AsRef<str>) -> Self {
         Self {
             lock: self.lock.fencing(key),
             ..self
@@ -79,7 +79,7 @@ impl AnyLock {
     /// Takes a fencing token from a counter that several resources share. Acquires of the others
     /// cannot make this one fail. On several nodes, leases on different resources may get equal
     /// tokens.
-    pub fn shared_fencing(self, key: impl Into<Arc<str>>) -> Self {
+    pub fn shared_fencing(self, key: impl AsRef<str>) -> Self {
         Self {
             lock: self.lock.shared_fencing(key),
             ..self
@@ -88,7 +88,7 @@ impl AnyLock {
 
     /// Stores this text, the host, the process id and the time with each lease. See
     /// [`redlock_driver::Lock::label`].
-    pub fn label(self, label: impl Into<Arc<str>>) -> Self {
+    pub fn label(self, label: impl AsRef<str>) -> Self {
         Self {
             lock: self.lock.label(label),
             ..self

@@ -34,7 +34,7 @@
 //! | task | where |
 //! | --- | --- |
 //! | set the ttl, timeouts and attempts | [`ConfigBuilder`], from [`Config::builder`] |
-//! | handle an error. Print it with `{}`, which names the server and the cause | [`Error`], [`RunError`], [`NotAcquired::is_taken`] |
+//! | handle an error. Print it with `{}`, which names the server and the cause | [`Error`], [`RunError`], [`Error::is_taken`] |
 //! | connect to Sentinel or a Cluster, or with TLS (feature `rustls`) | [`Address`] |
 //! | lock several resources, or one of several | [`Locks`], [`AnyLock`] |
 //! | lease the items of a queue | the module `claims`, with the feature `claims` |

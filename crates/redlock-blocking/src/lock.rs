@@ -51,7 +51,7 @@ use crate::lease::Lease;
 /// fn report_unless_taken(manager: &Manager) -> Result<(), Error> {
 ///     let lease = match manager.lock("lock:report").acquire() {
 ///         Ok(lease) => lease,
-///         Err(Error::NotAcquired(failure)) if failure.is_taken() => return Ok(()),
+///         Err(error) if error.is_taken() => return Ok(()),
 ///         Err(error) => return Err(error),
 ///     };
 ///     write_report();
@@ -157,7 +157,7 @@ impl Lock {
 
     /// Takes a fencing token with each lease: a number that is larger than those of earlier
     /// holders.
-    pub fn fencing(self, key: impl Into<Arc<str>>) -> Self {
+    pub fn fencing(self, key: impl AsRef<str>) -> Self {
         Self {
             lock: self.lock.fencing(key),
             ..self
@@ -167,7 +167,7 @@ impl Lock {
     /// Takes a fencing token from a counter that several resources share. Acquires of the others
     /// cannot make this one fail. On several nodes, leases on different resources may get equal
     /// tokens.
-    pub fn shared_fencing(self, key: impl Into<Arc<str>>) -> Self {
+    pub fn shared_fencing(self, key: impl AsRef<str>) -> Self {
         Self {
             lock: self.lock.shared_fencing(key),
             ..self
@@ -184,7 +184,7 @@ impl Lock {
 
     /// Stores this text, the host, the process id and the time with each lease. See
     /// [`redlock_driver::Lock::label`].
-    pub fn label(self, label: impl Into<Arc<str>>) -> Self {
+    pub fn label(self, label: impl AsRef<str>) -> Self {
         Self {
             lock: self.lock.label(label),
             ..self

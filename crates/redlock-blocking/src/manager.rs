@@ -108,19 +108,16 @@ impl Manager {
     /// Makes a lock for `resource`, which is the key in Redis. Nothing is sent yet. An invalid name
     /// is reported by the acquire.
     ///
-    /// A name is a `&str`, a `String` or an `Arc<str>`. For a `&String`, write `name.as_str()`. The
-    /// same holds for fencing keys and labels.
-    ///
     /// The resource and its fencing key may have 256 KiB together. Beyond that, the acquire fails
     /// with [`ConfigError::TooMany`].
     ///
     /// ```
     /// # fn example(manager: redlock_blocking::Manager, name: String, id: u32) {
-    /// let report = manager.lock(name.as_str());
+    /// let report = manager.lock(&name);
     /// let order = manager.lock(format!("orders:{id}"));
     /// # }
     /// ```
-    pub fn lock(&self, resource: impl Into<Arc<str>>) -> Lock {
+    pub fn lock(&self, resource: impl AsRef<str>) -> Lock {
         Lock::new(Arc::clone(&self.shared), self.shared.manager.lock(resource))
     }
 
@@ -160,13 +157,13 @@ impl Manager {
     ///
     /// # Errors
     /// As for [`redlock_driver::Manager::holder`].
-    pub fn holder(&self, resource: impl Into<Arc<str>>) -> Result<Option<Holder>, Error> {
+    pub fn holder(&self, resource: impl AsRef<str>) -> Result<Option<Holder>, Error> {
         wait(|| self.shared.manager.holder(resource))
     }
 
     /// Reports what [`holder`](Self::holder) returns: first the present state, and then each
     /// change. Nothing is sent yet.
-    pub fn watch_holder(&self, resource: impl Into<Arc<str>>) -> HolderWatch {
+    pub fn watch_holder(&self, resource: impl AsRef<str>) -> HolderWatch {
         HolderWatch::new(
             Arc::clone(&self.shared),
             self.shared.manager.watch_holder(resource),
@@ -191,7 +188,7 @@ impl Manager {
     ///
     /// # Errors
     /// As for [`redlock_driver::Manager::probe`].
-    pub fn probe(&self, resource: impl Into<Arc<str>>) -> Result<Health, Error> {
+    pub fn probe(&self, resource: impl AsRef<str>) -> Result<Health, Error> {
         wait(|| self.shared.manager.probe(resource))
     }
 

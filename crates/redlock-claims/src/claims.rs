@@ -61,7 +61,7 @@ impl<R: Runtime> Claims<R> {
     /// - [`Error::InvalidName`] for a name that is empty, or has a brace and no `{tag}`.
     /// - [`Error::Lease`] for a name of more than 256 KiB.
     /// - [`Error::Unsupported`] for a manager with `hold_at_least`.
-    pub fn new(manager: &Manager<R>, name: impl Into<Arc<str>>) -> Result<Self, Error> {
+    pub fn new(manager: &Manager<R>, name: impl AsRef<str>) -> Result<Self, Error> {
         let scripts = manager.script_runner().ok_or(Error::NoServer)?;
         let settings = manager.config().to_builder().attempts(ATTEMPTS);
         let settings = match manager.config().renewal() {
@@ -69,7 +69,7 @@ impl<R: Runtime> Claims<R> {
             _ => settings,
         };
 
-        Self::build(manager, scripts, name.into(), settings, None)
+        Self::build(manager, scripts, name.as_ref().into(), settings, None)
     }
 
     /// Changes the settings of the claims. `attempts` is how often an item is handed out before it
@@ -199,7 +199,7 @@ impl<R: Runtime> Claims<R> {
             match acquired {
                 Ok(lease) => break lease,
                 // To the lock, a claim that finds no item is a key that is taken.
-                Err(LeaseError::NotAcquired(failure)) if failure.is_taken() => {}
+                Err(error) if error.is_taken() => {}
                 // Closing the queue cancels an acquire under way. A worker gets `Closed` for
                 // that too, so that it has one error to end at, whenever the queue is closed.
                 Err(LeaseError::NotAcquired(failure))

@@ -52,10 +52,10 @@ impl EtcdNode {
     /// Sets the name and the password for etcd's authentication. The user needs the permission to
     /// read and write the keys of the locks.
     #[must_use]
-    pub fn user(mut self, name: impl Into<String>, password: impl Into<String>) -> Self {
+    pub fn user(mut self, name: impl AsRef<str>, password: impl AsRef<str>) -> Self {
         self.user.set_value(AuthenticateRequest {
-            name: name.into(),
-            password: password.into(),
+            name: name.as_ref().into(),
+            password: password.as_ref().into(),
         });
         self
     }

@@ -71,7 +71,7 @@ async fn run_ticks(lock: &Lock, late: Duration) -> Result<(), Box<dyn StdError>>
 
         let lease = match lock.acquire().await {
             Ok(lease) => lease,
-            Err(Error::NotAcquired(failure)) if failure.is_taken() => {
+            Err(error) if error.is_taken() => {
                 println!("tick {tick}: another process runs it");
                 continue;
             }

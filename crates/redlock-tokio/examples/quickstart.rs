@@ -27,7 +27,7 @@ async fn example(url: &str) -> Result<(), Error> {
 
     // `try_acquire` makes one attempt, `acquire` a few, and `acquire_within` as many as fit into the given time.
     let lease = match lock.try_acquire().await {
-        Err(Error::NotAcquired(failure)) if failure.is_taken() => {
+        Err(error) if error.is_taken() => {
             println!("taken; waiting for it");
             lock.acquire_within(Duration::from_secs(20)).await?
         }

@@ -51,7 +51,7 @@ fn servers_and_clients(nodes: usize, clocks: usize) -> Option<(Vec<Server>, [Man
 }
 
 fn is_taken<T>(acquired: Result<T, Error>) -> bool {
-    matches!(acquired, Err(Error::NotAcquired(failure)) if failure.is_taken())
+    matches!(acquired, Err(error) if error.is_taken())
 }
 
 #[tokio::test]

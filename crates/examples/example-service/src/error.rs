@@ -47,7 +47,7 @@ impl IntoResponse for OrderError {
         let unavailable = StatusCode::SERVICE_UNAVAILABLE;
         let (status, text) = match self {
             Self::NoSuchOrder => return StatusCode::NOT_FOUND.into_response(),
-            Self::Lease(Error::NotAcquired(failure)) if failure.is_taken() => (
+            Self::Lease(error) if error.is_taken() => (
                 StatusCode::CONFLICT,
                 "another request is working on this order\n",
             ),

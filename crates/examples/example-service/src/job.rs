@@ -23,7 +23,7 @@ pub(crate) async fn run(manager: &Manager) -> Result<(), Error> {
 
         match lock.run_within(INTERVAL, remind).await.map_err(Error::from) {
             Ok(()) => sleep(INTERVAL).await,
-            Err(Error::NotAcquired(failure)) if failure.is_taken() => {}
+            Err(error) if error.is_taken() => {}
             Err(Error::NotAcquired(failure)) => warn!("the job cannot run here: {failure}"),
             Err(Error::LockLost(lost)) => warn!("the job has lost its lease: {lost}"),
             Err(other) => return Err(other),

@@ -14,7 +14,7 @@ pub(crate) async fn print_labels(
 ) -> StatusCode {
     let lease = match lock_of(&manager, order).acquire().await {
         Ok(lease) => lease,
-        Err(Error::NotAcquired(failure)) if failure.is_taken() => return StatusCode::CONFLICT,
+        Err(error) if error.is_taken() => return StatusCode::CONFLICT,
         Err(_) => return StatusCode::SERVICE_UNAVAILABLE,
     };
 

@@ -25,7 +25,7 @@ pub(crate) async fn run(manager: Manager) {
         let result = lock.run_within(Duration::from_secs(60), lead).await;
         match result.map_err(Error::from) {
             Ok(()) | Err(Error::Closed) => return,
-            Err(Error::NotAcquired(failure)) if failure.is_taken() => {}
+            Err(error) if error.is_taken() => {}
             Err(Error::NotAcquired(failure)) => warn!("cannot become the leader: {failure}"),
             Err(Error::LockLost(lost)) => info!("standing by again: {lost}"),
             Err(other) => return error!("cannot become the leader: {other}"),

@@ -25,7 +25,7 @@ impl Claims {
     ///
     /// # Errors
     /// As for [`redlock_claims::Claims::new`].
-    pub fn new(manager: &Manager, name: impl Into<Arc<str>>) -> Result<Self, Error> {
+    pub fn new(manager: &Manager, name: impl AsRef<str>) -> Result<Self, Error> {
         let claims = redlock_claims::Claims::new(&manager.shared.manager, name)?;
         Ok(Self {
             manager: Arc::clone(&manager.shared),

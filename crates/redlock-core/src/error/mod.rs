@@ -23,7 +23,7 @@ use crate::config::ConfigError;
 /// # fn example(error: Error) {
 /// match error {
 ///     // The usual result of contention, and no failure of Redis.
-///     Error::NotAcquired(failure) if failure.is_taken() => println!("another client has it"),
+///     error if error.is_taken() => println!("another client has it"),
 ///     // Another client may have the resource, so the work must stop.
 ///     Error::LockLost(lost) => eprintln!("stopping: {lost}"),
 ///     // For example, Redis is down.
@@ -91,6 +91,14 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether the lease was not acquired because another client has the resource. This is the
+    /// usual result of contention, and no failure of Redis. [`NotAcquired::is_taken`] has the
+    /// details.
+    #[must_use]
+    pub const fn is_taken(&self) -> bool {
+        matches!(self, Self::NotAcquired(failure) if failure.is_taken())
+    }
+
     /// Whether the same call, or a new acquire after a loss, may work later: the resource is taken,
     /// or the nodes are out of reach, restart, are full, or do not accept the login, which a
     /// provider of credentials may cure.

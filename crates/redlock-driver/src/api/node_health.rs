@@ -91,12 +91,13 @@ impl<R: Runtime> Manager<R> {
     ///   [`Transport`](crate::Transport) of your own. Probe that with `try_acquire` on a resource
     ///   of its own.
     /// - [`Error::NoRuntime`] if no async runtime runs here.
-    pub async fn probe(&self, resource: impl Into<Arc<str>>) -> Result<Health, Error> {
+    pub async fn probe(&self, resource: impl AsRef<str>) -> Result<Health, Error> {
         let probe = async |reader: HolderReader<R>| {
             reader.probe().await;
             Ok(None)
         };
-        self.holder_reader(resource.into()).in_task(probe).await?;
+        let reader = self.holder_reader(resource.as_ref().into());
+        reader.in_task(probe).await?;
         Ok(self.health())
     }
 }

@@ -60,9 +60,9 @@ impl Node {
     /// ```
     pub fn sentinel(
         sentinels: impl IntoIterator<Item = impl Into<Address>>,
-        service: impl Into<String>,
+        service: impl AsRef<str>,
     ) -> SentinelNode {
-        SentinelNode::new(sentinels, service)
+        SentinelNode::new(sentinels, service.as_ref())
     }
 
     /// Makes a node from your own connection to Redis, such as a connection manager. You keep the
@@ -74,8 +74,8 @@ impl Node {
     ///
     /// The connection must not repeat a command by itself. The reply to a repeated `SET NX` is that
     /// the key is taken, although this lease has taken it.
-    pub fn connection(name: impl Into<Arc<str>>, connection: impl Connection) -> Self {
-        let name: Arc<str> = printable(&name.into()).into();
+    pub fn connection(name: impl AsRef<str>, connection: impl Connection) -> Self {
+        let name: Arc<str> = printable(name.as_ref()).into();
         let spec = NodeSpec::new(
             || Abilities::USER_CONNECTION,
             move |options| UserConnection::backend(connection.clone(), options),
@@ -108,14 +108,14 @@ impl Node {
     /// let node = Node::from_fn("sessions", move || async move { Ok(connect().await?) });
     /// # }
     /// ```
-    pub fn from_fn<F, T, C>(name: impl Into<Arc<str>>, connect: F) -> FnNode<F>
+    pub fn from_fn<F, T, C>(name: impl AsRef<str>, connect: F) -> FnNode<F>
     where
         F: Fn() -> T + Send + Sync + 'static,
         T: Future<Output = Result<C, Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
         C: Connection,
     {
         FnNode {
-            name: printable(&name.into()).into(),
+            name: printable(name.as_ref()).into(),
             connect,
         }
     }
@@ -129,7 +129,7 @@ impl Node {
     ///
     /// Prefer a `redis+cluster://` [address](Address): such a connection does not follow `ASK`,
     /// does not leave a primary that is frozen, and wakes no callers.
-    pub fn cluster(name: impl Into<Arc<str>>, connection: impl Connection) -> Self {
+    pub fn cluster(name: impl AsRef<str>, connection: impl Connection) -> Self {
         Self {
             is_cluster: true,
             ..Self::connection(name, connection)
@@ -137,9 +137,9 @@ impl Node {
     }
 
     /// Makes a node that sends its commands through your own [`Transport`].
-    pub fn transport(name: impl Into<Arc<str>>, transport: impl Transport) -> Self {
+    pub fn transport(name: impl AsRef<str>, transport: impl Transport) -> Self {
         Self::new(
-            printable(&name.into()).into(),
+            printable(name.as_ref()).into(),
             NodeSpec::of_transport(transport),
         )
     }

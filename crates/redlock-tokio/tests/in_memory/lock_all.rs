@@ -38,7 +38,7 @@ async fn is_taken(lock: Lock) -> bool {
             lease.release().await.unwrap();
             false
         }
-        Err(Error::NotAcquired(failure)) if failure.is_taken() => true,
+        Err(error) if error.is_taken() => true,
         Err(other) => panic!("{other}"),
     }
 }

@@ -52,7 +52,7 @@ async fn outage_is_reported_only_while_it_lasts() {
         }
     );
     assert_matches!(&during, Err(Error::NotAcquired(failure)) if failure.is_unreachable());
-    assert_matches!(&after, Err(Error::NotAcquired(failure)) if failure.is_taken());
+    assert_matches!(&after, Err(error) if error.is_taken());
 
     servers.iter().for_each(MemoryServer::hang);
     let start = Instant::now();

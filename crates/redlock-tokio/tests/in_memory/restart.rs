@@ -17,7 +17,7 @@ fn process(server: &MemoryServer) -> Manager {
 /// Checks that a rival is refused, and that the lease outlasts its ttl.
 async fn assert_only_holder(lease: Lease, rival: &Manager) {
     let refused = rival.lock("r").try_acquire().await;
-    assert_matches!(refused, Err(Error::NotAcquired(failure)) if failure.is_taken());
+    assert_matches!(refused, Err(error) if error.is_taken());
 
     sleep(100 * SECOND).await;
     assert_eq!(lease.check(), Ok(()));

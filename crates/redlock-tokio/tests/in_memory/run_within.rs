@@ -18,7 +18,7 @@ async fn check(run: impl AsyncFn(&Manager, Duration) -> Result<(), Error>) {
     let begun = Instant::now();
     assert_matches!(
         run(&manager, 5 * SECOND).await,
-        Err(Error::NotAcquired(failure)) if failure.is_taken()
+        Err(error) if error.is_taken()
     );
     assert_eq!(begun.elapsed().as_secs_f64().round(), 5.0);
     run(&manager, 5 * SECOND).await.unwrap();

@@ -338,11 +338,11 @@ impl<R: Runtime> Lock<R> {
     /// waits for a late replica, usually for at most 8 s.
     ///
     /// ```
-    /// # use redlock_driver::{Error, Lock, Runtime};
+    /// # use redlock_driver::{Lock, Runtime};
     /// # async fn example<R: Runtime>(lock: Lock<R>) -> Result<(), Box<dyn std::error::Error>> {
     /// match lock.try_acquire().await {
     ///     Ok(lease) => lease.release().await?,
-    ///     Err(Error::NotAcquired(failure)) if failure.is_taken() => println!("another client has it"),
+    ///     Err(error) if error.is_taken() => println!("another client has it"),
     ///     Err(other) => return Err(other.into()),
     /// }
     /// # Ok(())
@@ -424,8 +424,8 @@ impl<R: Runtime> Lock<R> {
     /// [`fencing_by_clock`](ConfigBuilder::fencing_by_clock).
     ///
     /// For a counter that several resources share, use [`shared_fencing`](Self::shared_fencing).
-    pub fn fencing(mut self, key: impl Into<Arc<str>>) -> Self {
-        self.fencing = Some(key.into());
+    pub fn fencing(mut self, key: impl AsRef<str>) -> Self {
+        self.fencing = Some(key.as_ref().into());
         self.counter_sharing = match self.several {
             Some(_) => CounterSharing::Inferred,
             None => CounterSharing::None,
@@ -442,8 +442,8 @@ impl<R: Runtime> Lock<R> {
     /// same time may get equal tokens.
     ///
     /// On several nodes it does not work through a transport of your own.
-    pub fn shared_fencing(mut self, key: impl Into<Arc<str>>) -> Self {
-        self.fencing = Some(key.into());
+    pub fn shared_fencing(mut self, key: impl AsRef<str>) -> Self {
+        self.fencing = Some(key.as_ref().into());
         self.counter_sharing = CounterSharing::Declared;
         self.rebuild_spec()
     }
@@ -470,8 +470,8 @@ impl<R: Runtime> Lock<R> {
     /// Stores this text, the host, the process id and the time with each lease, for
     /// [`Manager::holder`](crate::Manager::holder). The text has at most 256 bytes and no control
     /// characters, and may be empty. Each client that can read the key can read it.
-    pub fn label(mut self, label: impl Into<Arc<str>>) -> Self {
-        self.label = Some(label.into());
+    pub fn label(mut self, label: impl AsRef<str>) -> Self {
+        self.label = Some(label.as_ref().into());
         self.rebuild_spec()
     }
 

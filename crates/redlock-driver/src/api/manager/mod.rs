@@ -52,31 +52,17 @@ impl<R: Runtime> Manager<R> {
     /// Makes a lock for `resource`, which is the key in Redis. Nothing is sent yet. An invalid name
     /// is reported by the acquire.
     ///
-    /// A name is a `&str`, a `String` or an `Arc<str>`. For a `&String`, write `name.as_str()`. The
-    /// same holds for fencing keys and labels.
-    ///
     /// The resource and its fencing key may have 256 KiB together. Beyond that, the acquire fails
     /// with [`ConfigError::TooMany`].
     ///
     /// ```
     /// # fn example<R: redlock_driver::Runtime>(manager: redlock_driver::Manager<R>, name: String, id: u32) {
-    /// let report = manager.lock(name.as_str());
+    /// let report = manager.lock(&name);
     /// let order = manager.lock(format!("orders:{id}"));
     /// # }
     /// ```
-    ///
-    /// For a `&String`, the compiler says "the trait bound `Arc<str>: From<&String>` is not
-    /// satisfied":
-    ///
-    /// ```compile_fail,E0277
-    /// # fn example<R: redlock_driver::Runtime>(manager: redlock_driver::Manager<R>, name: String) {
-    /// let report = manager.lock(&name);
-    /// # }
-    /// ```
-    // With any bound that accepts `&String` too, the compiler cannot infer the type of
-    // `lock(name.as_ref())`.
-    pub fn lock(&self, resource: impl Into<Arc<str>>) -> Lock<R> {
-        Lock::new(Arc::clone(&self.acquirer), resource.into())
+    pub fn lock(&self, resource: impl AsRef<str>) -> Lock<R> {
+        Lock::new(Arc::clone(&self.acquirer), resource.as_ref().into())
     }
 
     /// Releases all leases, waits until their keys are deleted, and closes the connections.
@@ -142,7 +128,7 @@ impl<R: Runtime> Manager<R> {
     /// # }
     /// ```
     pub fn lock_any(&self, resources: impl IntoIterator<Item: AsRef<str>>) -> AnyLock<R> {
-        AnyLock::new(resources.into_iter().map(|name| self.lock(name.as_ref())))
+        AnyLock::new(resources.into_iter().map(|name| self.lock(name)))
     }
 
     /// Reads who holds `resource`, with one `GET` at each node. Returns `None` if no value has a
@@ -173,8 +159,8 @@ impl<R: Runtime> Manager<R> {
     /// - [`Error::Config`] for a resource that is empty or has more than 256 KiB, and for a
     ///   transport of your own.
     /// - [`Error::Closed`] and [`Error::NoRuntime`], as for [`Lock::acquire`].
-    pub async fn holder(&self, resource: impl Into<Arc<str>>) -> Result<Option<Holder>, Error> {
-        self.holder_reader(resource.into())
+    pub async fn holder(&self, resource: impl AsRef<str>) -> Result<Option<Holder>, Error> {
+        self.holder_reader(resource.as_ref().into())
             .in_task(HolderReader::read_and_retry)
             .await
     }
@@ -195,8 +181,8 @@ impl<R: Runtime> Manager<R> {
     /// }
     /// # }
     /// ```
-    pub fn watch_holder(&self, resource: impl Into<Arc<str>>) -> HolderWatch {
-        HolderWatch::new(self.holder_reader(resource.into()))
+    pub fn watch_holder(&self, resource: impl AsRef<str>) -> HolderWatch {
+        HolderWatch::new(self.holder_reader(resource.as_ref().into()))
     }
 
     /// Returns the counters of all operations so far, and the oldest lease that is held. To find

@@ -22,8 +22,8 @@ impl Trial {
     /// only keys with that prefix. The rest of each name is random, so it cannot be the key of a
     /// lock. Each name may have 256 KiB.
     #[must_use]
-    pub fn key_prefix(mut self, prefix: impl Into<String>) -> Self {
-        self.key_prefix = prefix.into();
+    pub fn key_prefix(mut self, prefix: impl AsRef<str>) -> Self {
+        self.key_prefix = prefix.as_ref().into();
         self
     }
 

@@ -30,7 +30,7 @@ pub struct SentinelNode {
 impl SentinelNode {
     pub(crate) fn new(
         sentinels: impl IntoIterator<Item = impl Into<Address>>,
-        service: impl Into<String>,
+        service: &str,
     ) -> Self {
         let sentinels = sentinels.into_iter().map(Into::into).collect();
         Self {

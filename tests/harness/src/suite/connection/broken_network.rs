@@ -2,7 +2,6 @@
 
 use std::assert_matches;
 use std::cell::Cell;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -23,7 +22,7 @@ fn single<R: Adapter>(url: String) -> Manager<R> {
 }
 
 /// A lock for operations that must end at their deadline.
-fn short_timeout<R: Adapter>(manager: &Manager<R>, key: impl Into<Arc<str>>) -> Lock<R> {
+fn short_timeout<R: Adapter>(manager: &Manager<R>, key: impl AsRef<str>) -> Lock<R> {
     manager
         .lock(key)
         .configure(|settings| settings.operation_timeout(SHORT_TIMEOUT))

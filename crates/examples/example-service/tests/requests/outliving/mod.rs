@@ -50,7 +50,7 @@ fn patient_manager(url: &str) -> Manager {
 fn status_of(error: anyhow::Error) -> StatusCode {
     eprintln!("{error:#}");
     match error.downcast_ref() {
-        Some(Error::NotAcquired(failure)) if failure.is_taken() => StatusCode::CONFLICT,
+        Some(error) if error.is_taken() => StatusCode::CONFLICT,
         Some(Error::LockLost(_)) => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
