@@ -121,8 +121,8 @@ impl Password {
     }
 }
 
-/// Creates the error for a user without a password. It does not name the user: `redis-cli` takes a
-/// password there.
+/// Creates the error for a user without a password. It does not name the user, which may be a
+/// password.
 pub(super) fn missing() -> Failure {
     let problem = "the URL has a user before its @, but no password is given";
     if parent_leases::is_nested() {
@@ -130,6 +130,16 @@ pub(super) fn missing() -> Failure {
     }
     Failure::usage(format!(
         "{problem}: put it into {PASSWORD}, or into a file for --password-file"
+    ))
+}
+
+/// Creates the error of [`missing`] for Redis, where `redis-cli` takes a password in the place of
+/// the user.
+pub(super) fn missing_for_redis() -> Failure {
+    let Failure { message, .. } = missing();
+    Failure::usage(format!(
+        "{message}. If the text before the @ is the password, it needs a colon before it: write \
+         redis://:PASSWORD@HOST in REDLOCK_NODES"
     ))
 }
 

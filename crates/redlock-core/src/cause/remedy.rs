@@ -52,7 +52,10 @@ impl Cause {
                 "a script needs a command that is missing, as after rename-command: restore the one that redlock \
                  check names"
             }
-            "NOAUTH" => "this server requires authentication: give a user and a password",
+            "NOAUTH" => {
+                "this server requires authentication: give a user and a password. In a URL, a password without a user \
+                 needs its colon: :PASSWORD@HOST"
+            }
             "WRONGPASS" => "correct the user and the password for this server",
             "MOVED" | "ASK" => {
                 "this is one shard of a Redis Cluster: write redis+cluster://HOST:PORT"

@@ -112,3 +112,33 @@ fn errors_do_not_contain_a_wrong_password() {
         }
     }
 }
+
+#[test]
+fn password_in_the_url_of_another_client_reaches_no_job_and_no_message() {
+    if !may_own_servers() {
+        return;
+    }
+    // The server needs no password, so only the refusal of the URL keeps the job from running.
+    let node = Server::builder().start();
+    let address = node.address();
+
+    for (url, advice) in [
+        (format!("redis://{address}?auth={SECRET}"), "USER:PASSWORD@"),
+        (
+            format!("redis://{address}?auth[]=u&auth[]={SECRET}"),
+            "USER:PASSWORD@",
+        ),
+        (format!("redis://{SECRET}@{address}"), "redis://:PASSWORD@"),
+        (
+            format!("redis+socket://:{SECRET}@/run/redis.sock"),
+            "redis+unix://",
+        ),
+    ] {
+        let words = ["run", "--resource", "r", "--", "env"];
+        let finished = Finished::of(redlock().args(words).env("REDLOCK_NODES", &url));
+
+        assert_eq!((finished.code, &*finished.stdout), (64, ""), "{url}");
+        assert!(finished.stderr.contains(advice), "{finished:?}");
+        assert!(!finished.stderr.contains(SECRET), "{finished:?}");
+    }
+}

@@ -34,9 +34,10 @@ use crate::redis::{Deployment, Endpoint, Members, Sentinels, Server, has_passwor
 /// without a password is not logged in. Put an IPv6 address in brackets. If a name has several
 /// addresses, the first that replies is used.
 ///
-/// Unknown options are ignored. But `ssl`, `tls`, `db`, `username` and `password` are refused in a
-/// `redis://` URL, because ignoring them would connect in another way than you meant. Programs that
-/// ignore `?db=3` have their locks in database 0, so change all of them at once.
+/// Unknown options are ignored. But an option of another client that asks for TLS, a database, a
+/// user or a password is refused, unless the rest of the URL says the same. Examples are `ssl`,
+/// `db`, `virtual_host`, `password` and `auth`. Programs that ignore `?db=3` have their locks in
+/// database 0, so change all of them at once.
 ///
 /// A `redis::Client` keeps its own TCP settings. For URLs, `TCP_NODELAY` is set.
 #[derive(Clone)]

@@ -292,8 +292,15 @@ mod tests {
                 "redis://a/3?db=3&ssl=False&timeout=5s&client_name=x&password=",
                 "a:6379/3",
             ),
+            ("redis://u:p@a?auth[]=u&auth[]=p&password=p", "u:p@a:6379/0"),
+            ("redis://a?virtual_host=/&auth_type=x", "a:6379/0"),
             #[cfg(unix)]
             ("unix:///s?db=3&user=u&pass=p", "u:p@unix:/s/3"),
+            #[cfg(unix)]
+            (
+                "unix:///s@1?db=3&virtual_host=3&pass=a+b",
+                ":a b@unix:/s@1/3",
+            ),
         ] {
             assert_eq!(describe(url), expected, "{url}");
         }
@@ -316,6 +323,27 @@ mod tests {
             ("redis://a?password=hunter2", "USER:PASSWORD@"),
             #[cfg(unix)]
             ("unix:///s?password=hunter2", "pass=PASSWORD"),
+            #[cfg(unix)]
+            ("redis+unix:///s?virtual_host=3", "write ?db=3"),
+            ("redis://a?virtual_host=/3", "write /3"),
+            ("redis://a?defaultDatabase=3", "write /3"),
+            ("redis://a?auth=hunter2", "USER:PASSWORD@"),
+            ("redis://a?auth[]=u&auth[]=hunter2", "USER:PASSWORD@"),
+            ("redis://a?auth%5Bpass%5D=hunter2", "USER:PASSWORD@"),
+            ("redis://:other@a?password=hunter2", "USER:PASSWORD@"),
+            ("redis+sentinel://a/m?auth=hunter2", "USER:PASSWORD@"),
+            ("redis:///run/redis.sock", "write redis+unix:///PATH"),
+            (
+                "redis://hunter2@/run/redis.sock",
+                "write redis+unix:///PATH",
+            ),
+            ("redis+socket://:hunter2@/s", "write redis+unix:///PATH"),
+            (
+                "redis-socket:///s?password=hunter2",
+                "write redis+unix:///PATH",
+            ),
+            ("unix://:hunter2@/s", "pass=PASSWORD"),
+            ("unix://:hunter2@localhost/s", "pass=PASSWORD"),
             ("redis://:hunter2@a:1,b:2", "redis+cluster://"),
             (
                 "redis+cluster://:hunter2@a,b/x",

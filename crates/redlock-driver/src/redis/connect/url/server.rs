@@ -7,7 +7,7 @@ use redis::io::tcp::TcpSettings;
 use redis::{Client, ConnectionAddr, RedisConnectionInfo, RedisResult};
 use redlock_core::{ConfigError, printable};
 
-use super::options::{refusal, split};
+use super::options::{SOCKET_LOGIN, refusal, split};
 
 /// Returns the name of the server that a client connects to: `host:port` or `unix:path`, in one
 /// spelling and without user, password and database. Two clients with the same name reach the same
@@ -45,6 +45,12 @@ pub(crate) fn parse_url(url: &str) -> Result<Client, ConfigError> {
             reason: reason.into(),
         }
     };
+
+    if is_socket_of_other_client(url) {
+        return Err(invalid(&format!(
+            "for a Unix socket, write redis+unix:///PATH, and for a login add {SOCKET_LOGIN}"
+        )));
+    }
 
     let lower_case = url.trim_start().to_ascii_lowercase();
     let has_scheme = |scheme| lower_case.starts_with(&format!("{scheme}:"));
@@ -171,6 +177,29 @@ pub(super) fn has_delimiter_in_credentials(url: &str) -> bool {
         && rest
             .find(['/', '?', '#'])
             .is_some_and(|end| rest[end..].contains('@'))
+}
+
+/// Returns whether a URL names a Unix socket in a way that the `redis` crate does not read, or
+/// reads without its login.
+fn is_socket_of_other_client(url: &str) -> bool {
+    let (address, _query) = split(url.trim(), '?');
+    let Some((scheme, rest)) = address.split_once("://") else {
+        return false;
+    };
+    let scheme = scheme.to_ascii_lowercase();
+    let (authority, path) = split(rest, '/');
+
+    if scheme.ends_with("socket") {
+        return true;
+    }
+    if scheme.ends_with("unix") {
+        return authority.contains('@');
+    }
+
+    // `redis:///3` has a database and no path, and `redis://:a@/b@host` has a password with a slash.
+    let lacks_host = authority.is_empty() || authority.ends_with('@');
+    let is_path = path.contains(char::is_alphabetic) && !path.contains('@');
+    SCHEMES.contains(&&*scheme) && lacks_host && is_path
 }
 
 /// Returns whether a further URL follows the first, behind a comma or white space.
