@@ -6,7 +6,7 @@ use redlock_tests::harness::{HANG_LIMIT, wait_until};
 use rustix::process::Signal;
 
 use super::job::Job;
-use crate::support::{Pty, is_alive, ms, run};
+use crate::support::{Pty, is_alive, ms, run, send};
 
 const SCRIPT: &str = "(setsid sh daemon &); setsid sh worker; exit 3";
 
@@ -180,4 +180,34 @@ fn daemon_is_named_after_a_loss_and_with_verbose() {
         let name = format!(" {} (sh)", job.files.await_pid("daemons"));
         assert!(line.is_some_and(|line| line.contains(&name)), "{messages}");
     }
+}
+
+#[test]
+fn background_process_is_named_only_after_a_failure() {
+    for (code, is_named) in [(0, false), (3, true)] {
+        let job = Job::new();
+        let script = format!("sh daemon & until [ -s daemons ]; do sleep 0.02; done; exit {code}");
+        let mut leader = job.start(&mut job.command(&[], &script));
+        assert_eq!(leader.finish().code, code);
+
+        let messages = job.messages();
+        let name = format!(" {} (sh)", job.files.await_pid("daemons"));
+        assert_eq!(messages.contains(&name), is_named, "{messages}");
+        assert_eq!(messages.is_empty(), !is_named, "{messages}");
+    }
+}
+
+#[test]
+fn script_with_a_trap_keeps_the_lease_for_its_background_processes() {
+    let job = Job::new();
+    let script = "set -e; trap wait EXIT; sh worker & (exit 3)";
+    let mut leader = job.start(&mut job.command(&[], script));
+
+    let workers = job.await_workers(1);
+    thread::sleep(ms(300));
+    assert!(leader.is_running() && job.is_locked());
+
+    send(workers[0], Signal::TERM);
+    assert_eq!(leader.finish().code, 3);
+    assert_eq!(job.messages(), "");
 }

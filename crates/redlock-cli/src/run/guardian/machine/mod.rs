@@ -572,9 +572,11 @@ impl Machine {
         }
     }
 
-    /// Returns whether processes that run on are named. cron would mail that after each run.
-    const fn names_leftovers(&self) -> bool {
-        self.policy.is_watched || !self.has_lease() || self.work.has_new_daemons()
+    /// Returns whether processes that run on are named. After a success, cron would mail that notice
+    /// for each run.
+    fn names_leftovers(&self) -> bool {
+        let has_failed = self.end.is_some_and(|end| end.status != Status::Exited(0));
+        has_failed || self.policy.is_watched || !self.has_lease() || self.work.has_new_daemons()
     }
 
     /// Returns the signal that has killed the command, unless this program or a key has sent it.

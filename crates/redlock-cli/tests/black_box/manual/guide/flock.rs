@@ -80,3 +80,20 @@ fn both_commands_give_up_after_the_timeout_of_flock() {
     site.remove("holder.waits");
     holder.finish().succeeded();
 }
+
+#[test]
+fn script_locks_itself() {
+    let Some(site) = Site::start() else { return };
+    let page = include_str!("../../../../../../docs/reference/migrating.md");
+    let is_the_line = |line: &&str| line.contains("exec redlock run");
+    let line = page.lines().find(is_the_line).unwrap();
+    site.write("script", &format!("#!/bin/sh\n{line}\n\"$@\"\n"));
+    let run = || site.spawn("chmod +x script && ./script job").finish().code;
+
+    let mut holder = hold_both_locks(&site);
+    assert_eq!((run(), &*site.steps()), (75, "holder"));
+
+    site.remove("holder.waits");
+    holder.finish().succeeded();
+    assert_eq!((run(), &*site.steps()), (0, "holder job"));
+}

@@ -732,7 +732,7 @@ fn work_is_waited_for_as_soon_as_a_signal_from_elsewhere_has_killed_the_command(
 }
 
 #[test]
-fn daemons_are_named_after_a_loss_or_to_a_person() {
+fn daemons_are_named_after_a_loss_or_a_failure_or_to_a_person() {
     let named = Some(Notice::LeftRunning(DAEMON.into()));
     assert_eq!(
         service(POLICY)
@@ -743,7 +743,11 @@ fn daemons_are_named_after_a_loss_or_to_a_person() {
         named
     );
 
-    for (is_watched, notice) in [(true, named), (false, None)] {
+    for (is_watched, code, notice) in [
+        (true, 0, named.clone()),
+        (false, 1, named),
+        (false, 0, None),
+    ] {
         let mut rig = Rig::new(
             Policy {
                 is_watched,
@@ -752,9 +756,9 @@ fn daemons_are_named_after_a_loss_or_to_a_person() {
             &[daemon()],
         );
         rig.machine
-            .handle(Input::CommandEnded(Status::Exited(0)), rig.now);
+            .handle(Input::CommandEnded(Status::Exited(code)), rig.now);
         rig.machine.handle(Input::Order(Order::Finish), rig.now);
-        assert_eq!(rig.machine.tick(rig.now).is_some(), is_watched);
+        assert_eq!(rig.machine.tick(rig.now).is_some(), notice.is_some());
         assert_eq!(rig.after(0).machine.last_notice(), notice);
     }
 }
