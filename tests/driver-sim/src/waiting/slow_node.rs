@@ -250,6 +250,15 @@ fn clients_far_from_the_majority_get_their_turns() {
     }
 }
 
+/// The distant client is back in the line only after the next lease of the other has ended.
+#[test]
+fn only_rival_gets_its_turns_from_another_region() {
+    for first_node in 1..=size(1, 3) {
+        let turns = Resource::Lock.turns(&in_regions(&[0, 1], &[0, 0, 1], first_node));
+        assert!(turns.least_share() >= 55, "{turns:?}");
+    }
+}
+
 #[test]
 fn client_far_from_the_majority_gets_its_share_of_a_semaphore() {
     for first_node in 1..=size(1, 3) {

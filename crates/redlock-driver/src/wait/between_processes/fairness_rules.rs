@@ -73,6 +73,9 @@ struct Series {
 pub(crate) enum Contention {
     /// They wait in the line for this key.
     Line(Arc<str>),
+    /// They wait in the line for this key, and a minority of the nodes is slow. So they may be in
+    /// another region, and need longer than a whole lease to get back into the line.
+    DistantLine(Arc<str>),
     /// It was refused, and there is no line.
     NoLine,
 }
@@ -304,6 +307,19 @@ impl Series {
             return Some(start);
         }
 
+        // An empty line does not show that distant managers have left, so the callers go through the
+        // line for a while.
+        if let Some(Contention::DistantLine(key)) = &self.contention
+            && follows_within(LINE_MEMORY)
+        {
+            let start = Start::InLine(Arc::clone(key));
+            let since = *self.since.get_or_insert(now);
+            if now.saturating_since(since) >= LINE_MEMORY {
+                self.restart(None);
+            }
+            return Some(start);
+        }
+
         // After a gap, others have had their chance.
         if !follows_within(MAX_SERIES_GAP) {
             self.restart(None);
@@ -418,6 +434,15 @@ mod tests {
             .iter()
             .map(|shard| lock(shard).series.capacity())
             .sum()
+    }
+
+    #[test]
+    fn callers_go_through_a_distant_line_for_a_second() {
+        let starts = starts(Some(Contention::DistantLine("a".into())), 0..2_000, 0);
+        let is_in_line = |(_, start): &&(u64, Start)| matches!(start, Start::InLine(_));
+
+        let in_line = starts.iter().filter(is_in_line).map(|(end, _)| *end);
+        assert!(in_line.eq(0..=1_000));
     }
 
     #[test]

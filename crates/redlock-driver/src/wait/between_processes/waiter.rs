@@ -150,10 +150,15 @@ impl<R: Runtime> Waiter<R> {
             return None;
         }
 
-        match self.machine.stage() {
-            WaitStage::Outside => Some(Contention::NoLine),
-            _ => Some(Contention::Line(Arc::clone(self.key()))),
+        if self.machine.stage() == WaitStage::Outside {
+            return Some(Contention::NoLine);
         }
+
+        let key = Arc::clone(self.key());
+        Some(match self.quick_majority {
+            Some(_) => Contention::DistantLine(key),
+            None => Contention::Line(key),
+        })
     }
 
     /// Whether the key is known to have no expiry, so that it is no lease.
