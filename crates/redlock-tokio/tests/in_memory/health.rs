@@ -220,8 +220,8 @@ async fn outage_keeps_its_beginning_and_is_logged_once() {
     assert_eq!(state(&manager, 0), NodeState::Connected);
     assert_eq!(warnings.outages_of(server.name()), ["node is down"]);
 
-    sleep(ms(10_000)).await;
-    assert_eq!(state(&manager, 0), NodeState::Connected);
+    // No call and no reading of the health comes in between.
+    sleep(ms(10_001)).await;
     assert_eq!(
         warnings.outages_of(server.name()),
         ["node is down", "node is back"]
@@ -240,11 +240,12 @@ async fn outages_are_logged_as_one_until_the_node_has_stayed_back() {
         sleep(ms(steady_millis)).await;
     };
 
-    for steady_millis in [200, 9_000, 9_000, 10_000] {
+    for steady_millis in [200, 9_000, 9_000, 9_999] {
         fail_and_recover(steady_millis).await;
         assert_eq!(warnings.outages_of(server.name()), ["node is down"]);
     }
 
+    sleep(ms(1)).await;
     fail_and_recover(0).await;
     assert_eq!(
         warnings.outages_of(server.name()),

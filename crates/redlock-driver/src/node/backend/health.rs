@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::future::pending;
-use std::mem;
+use std::mem::{self, DropGuard};
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -16,8 +16,8 @@ use crate::runtime::{AnyRuntime, Runtime as _, lock, timeout};
 
 /// Judges a node by the results of its requests.
 ///
-/// It has no timer. It notices a missing reply when a caller reaches its deadline or gives up, and
-/// when the state is read. It notices the end of an incident then too, and at each request.
+/// It has no timer for replies. It notices a missing one when a caller reaches its deadline or gives
+/// up, and when the state is read.
 #[derive(Default)]
 pub(super) struct Observer {
     name: Arc<str>,
@@ -160,12 +160,36 @@ impl Observer {
         self.tracker.on_down(due, Cause::new(CauseKind::Timeout))
     }
 
-    /// Changes the requests under their lock, and logs the resulting event outside it.
-    fn update(&self, change: impl FnOnce(&mut DueReplies) -> Option<HealthEvent>) {
-        let event = change(&mut lock(&self.requests));
-        if let Some(event) = event {
-            event.log(&self.name);
+    /// Changes the requests under their lock, and logs the resulting event outside it. Returns when
+    /// the incident ends, if the node has just recovered.
+    fn update(
+        &self,
+        change: impl FnOnce(&mut DueReplies) -> Option<HealthEvent>,
+    ) -> Option<Instant> {
+        let event = change(&mut lock(&self.requests))?;
+        event.log(&self.name);
+
+        match event {
+            HealthEvent::Recovered(ends_at) => Some(ends_at),
+            _ => None,
         }
+    }
+
+    /// Logs the node as back at `ends_at`, unless it fails again. No further request may come to
+    /// notice that. If the runtime stops first, the node is logged as back then.
+    #[cold]
+    fn end_incident_at(self: &Arc<Self>, runtime: &AnyRuntime, ends_at: Instant) {
+        let at_end = DropGuard::new(Arc::clone(self), move |observer| {
+            if let Some(event) = observer.tracker.end_incident_early(ends_at) {
+                event.log(&observer.name);
+            }
+        });
+
+        let clock = runtime.clone();
+        let _ = runtime.spawn(async move {
+            clock.sleep_until(ends_at).await;
+            drop(at_end);
+        });
     }
 }
 
@@ -219,7 +243,7 @@ impl Expected {
             self.observer.tracker.on_reply_time(now, took);
         }
 
-        self.observer.update(|requests| {
+        let incident_ends_at = self.observer.update(|requests| {
             // The request is gone if it has timed out, or a later one has a result.
             let due = requests.due.remove(&number)?;
             if let Err(fault) = result
@@ -247,6 +271,10 @@ impl Expected {
             }
             self.observer.on_result(now, due, result)
         });
+
+        if let Some(ends_at) = incident_ends_at {
+            self.observer.end_incident_at(&self.runtime, ends_at);
+        }
     }
 
     /// Returns whether this failure of the request says anything about its node.
