@@ -31,7 +31,8 @@ use self::spec::{NodeInner, NodeSpec};
 use self::transport::Transport;
 use crate::redis::{Connection, Endpoint};
 use crate::request::{
-    KeyWatch, NodeState, OpenReleases, ReplySink, ReplyTime, Request, RequestId, SendOptions,
+    FailoverSign, KeyWatch, NodeState, OpenReleases, ReplySink, ReplyTime, Request, RequestId,
+    SendOptions,
 };
 use crate::runtime::fork::{ProcessLocal, in_this_process};
 
@@ -321,9 +322,14 @@ impl Node {
         self.services().join_line(key)
     }
 
-    /// Whether sentinels have been replacing its primary at any time within the last `span`.
+    /// Whether sentinels may have been replacing its primary at any time within the last `span`.
     pub(crate) fn had_failover(&self, span: Duration) -> bool {
-        self.peek_services().had_failover(span)
+        self.failover_sign(span) != FailoverSign::None
+    }
+
+    /// Returns the most certain sign of a failover within the last `span`.
+    pub(crate) fn failover_sign(&self, span: Duration) -> FailoverSign {
+        self.peek_services().failover_sign(span)
     }
 
     /// Whether held leases wait for a connection on the runtime that is running here.

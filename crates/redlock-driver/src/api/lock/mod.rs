@@ -382,10 +382,7 @@ impl<R: Runtime> Lock<R> {
             return self.try_acquire().await;
         }
 
-        let repeated = Repeated {
-            locks: slice::from_ref(self),
-            stall_limit: Duration::ZERO,
-        };
+        let repeated = Repeated::for_reported_failover(slice::from_ref(self));
         let call = pin!(repeated.run(|error| error, |_| &[], |_| self.acquire_once(None)));
         self.end_call(self.cooperative(call).await)
     }
@@ -606,7 +603,7 @@ impl<R: Runtime> Lock<R> {
             true => locks,
             false => &[],
         };
-        Repeated { locks, stall_limit }.run(|error| error, contended, make_try)
+        Repeated::new(locks, stall_limit).run(|error| error, contended, make_try)
     }
 
     /// Makes one try of such a call.

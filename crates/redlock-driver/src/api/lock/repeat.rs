@@ -12,16 +12,36 @@ use super::repeat_rules::{
     Decision, Evidence, Holders, MAX_FAILOVER_TIME, RepeatRules, Try, may_be_split,
 };
 use crate::api::holder::reader::HolderReader;
+use crate::request::FailoverSign;
 use crate::runtime::{BoxedStep, Runtime, random_seed, timeout};
 
 /// A call of `acquire` for these locks.
 pub(crate) struct Repeated<'a, R> {
-    pub(crate) locks: &'a [Lock<R>],
+    locks: &'a [Lock<R>],
     /// For how long it is repeated while nodes are only slow. Zero but in the CLI.
-    pub(crate) stall_limit: Duration,
+    stall_limit: Duration,
+    /// The least sign of a failover for which it is repeated.
+    least_sign: FailoverSign,
 }
 
 impl<'a, R: Runtime> Repeated<'a, R> {
+    pub(crate) const fn new(locks: &'a [Lock<R>], stall_limit: Duration) -> Self {
+        Self {
+            locks,
+            stall_limit,
+            least_sign: FailoverSign::Suspected,
+        }
+    }
+
+    /// Makes a call of `try_acquire`, which must not take longer if the primary is only overloaded.
+    pub(crate) const fn for_reported_failover(locks: &'a [Lock<R>]) -> Self {
+        Self {
+            locks,
+            stall_limit: Duration::ZERO,
+            least_sign: FailoverSign::Reported,
+        }
+    }
+
     /// Makes tries until one succeeds or its failure stands. `error_of` finds the error of a lock in
     /// that of the call, and `contended` the locks whose vote may have been split.
     pub(crate) async fn run<T, E, F: Future<Output = Result<T, E>>>(
@@ -98,7 +118,10 @@ impl<'a, R: Runtime> Repeated<'a, R> {
             let evidence = Evidence {
                 holders,
                 asked_at,
-                had_failover: self.locks.iter().any(had_failover),
+                had_failover: self
+                    .locks
+                    .iter()
+                    .any(|lock| had_failover(lock, self.least_sign)),
                 seed: if must_read {
                     random_seed(runtime).ok()?
                 } else {
@@ -163,7 +186,7 @@ async fn read_holder<R: Runtime>(lock: &Lock<R>) -> Holders {
 }
 
 /// Returns whether a failover at the nodes of this lock can explain the failure of the last attempt.
-fn had_failover<R: Runtime>(lock: &Lock<R>) -> bool {
+fn had_failover<R: Runtime>(lock: &Lock<R>, least_sign: FailoverSign) -> bool {
     // That attempt may have begun one timeout ago.
     let span = match lock.config() {
         Ok(config) if config.replicas() > 0 => MAX_FAILOVER_TIME.max(config.operation_timeout()),
@@ -172,5 +195,5 @@ fn had_failover<R: Runtime>(lock: &Lock<R>) -> bool {
     };
 
     let mut nodes = lock.acquirer.context().nodes.iter();
-    nodes.any(|node| node.had_failover(span))
+    nodes.any(|node| node.failover_sign(span) >= least_sign)
 }

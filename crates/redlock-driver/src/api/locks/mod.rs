@@ -110,10 +110,7 @@ impl<R: Runtime> Locks<R> {
             Some(part) if max_retry_time(&self.parts).is_zero() => slice::from_ref(part),
             _ => &[],
         };
-        let call = Repeated {
-            locks: &self.parts,
-            stall_limit: Duration::ZERO,
-        };
+        let call = Repeated::new(&self.parts, Duration::ZERO);
         let call = call.run(PartError::error_mut, contended, make_try);
         Lock::counted(&self.parts, PartError::error_mut, call).await
     }

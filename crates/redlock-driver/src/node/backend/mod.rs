@@ -37,8 +37,8 @@ pub(super) use self::user_transport::UserTransport;
 use crate::redis::socket::AnyConnection;
 use crate::redis::{ClusterHealth, Endpoint, Split, SplitSearch};
 use crate::request::{
-    HealthTracker, KeyWatch, LeftoverReleases, NodeSettings, NodeState, OpenReleases, Protections,
-    ReplySink, ReplyTime, Request, RequestId, SendOptions,
+    FailoverSign, HealthTracker, KeyWatch, LeftoverReleases, NodeSettings, NodeState, OpenReleases,
+    Protections, ReplySink, ReplyTime, Request, RequestId, SendOptions,
 };
 use crate::runtime::AnyRuntime;
 
@@ -79,8 +79,8 @@ pub(super) trait Services: Send + Sync {
         false
     }
 
-    fn had_failover(&self, _: Duration) -> bool {
-        false
+    fn failover_sign(&self, _: Duration) -> FailoverSign {
+        FailoverSign::None
     }
 
     fn is_dialling(&self) -> bool {

@@ -19,8 +19,8 @@ use crate::redis::{
     reply_to,
 };
 use crate::request::{
-    KeyWatch, NodeState, OpenReleases, Protections, ReplySink, ReplyTime, Request, RequestId,
-    SendOptions,
+    FailoverSign, KeyWatch, NodeState, OpenReleases, Protections, ReplySink, ReplyTime, Request,
+    RequestId, SendOptions,
 };
 use crate::runtime::{Runtime, RuntimeId, is_same, lock};
 
@@ -399,10 +399,14 @@ impl<R: Runtime, C: Connect> Services for PerRuntime<R, C> {
         }
     }
 
-    fn had_failover(&self, span: Duration) -> bool {
-        self.all()
-            .iter()
-            .any(|it| matches!(it, Managed::Primary(it) if it.has_task() && it.had_failover(span)))
+    fn failover_sign(&self, span: Duration) -> FailoverSign {
+        let sign_of = |managed: &Managed<C>| match managed {
+            Managed::Primary(primary) if primary.has_task() => primary.failover_sign(span),
+            Managed::Primary(_) | Managed::Cluster(_) => FailoverSign::None,
+        };
+
+        let signs = self.all().into_iter().map(|managed| sign_of(&managed));
+        signs.max().unwrap_or(FailoverSign::None)
     }
 }
 

@@ -16,7 +16,8 @@ use crate::redis::rules::pipeline::Entry;
 use crate::redis::rules::{NodeKind, NodeMachine};
 use crate::redis::socket::Connect;
 use crate::request::{
-    HealthTracker, KeyWatch, OpenReleases, ReplySink, Request, RequestId, Role, SendOptions,
+    FailoverSign, HealthTracker, KeyWatch, OpenReleases, ReplySink, Request, RequestId, Role,
+    SendOptions,
 };
 use crate::runtime::{lock, timeout};
 
@@ -146,10 +147,10 @@ impl<R: Connect> ManagedConnection<R> {
         }
     }
 
-    /// Whether its sentinels have been busy with a failover at any time within the last `span`.
-    pub(crate) fn had_failover(&self, span: Duration) -> bool {
+    /// Returns the most certain sign of a failover within the last `span`.
+    pub(crate) fn failover_sign(&self, span: Duration) -> FailoverSign {
         let now = self.0.runtime.now();
-        self.0.lock().machine.had_failover(now, span)
+        self.0.lock().machine.failover_sign(now, span)
     }
 
     /// Returns the releases that have no final reply.

@@ -13,7 +13,7 @@ use crate::redis::rules::pipeline::{BatchId, Pipeline, ReplicaConfirmation};
 use crate::redis::rules::requests::repeated_releases::LastTry;
 use crate::redis::rules::sentinel::{ConfirmationScope, WaitPermission};
 use crate::redis::sentinel::{SentinelVerdict, View, ViewChange, failover_cause};
-use crate::request::Request;
+use crate::request::{FailoverSign, Request};
 
 /// Failovers by sentinels.
 impl<S> NodeMachine<S> {
@@ -85,15 +85,14 @@ impl<S> NodeMachine<S> {
         self.wake_for_waiting();
     }
 
-    /// Returns whether the sentinels have been busy with a failover, or may have been, at any time
-    /// within the last `span`.
-    pub(crate) fn had_failover(&self, now: Instant, span: Duration) -> bool {
+    /// Returns the most certain sign of a failover within the last `span`.
+    pub(crate) fn failover_sign(&self, now: Instant, span: Duration) -> FailoverSign {
         let NodeKind::Sentinel(sentinel) = &self.kind else {
-            return false;
+            return FailoverSign::None;
         };
 
         let primary = self.health.tracker().state(now);
-        sentinel.had_failover(now, span, &primary, &self.connections)
+        sentinel.failover_sign(now, span, &primary, &self.connections)
     }
 }
 

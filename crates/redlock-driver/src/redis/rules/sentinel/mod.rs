@@ -20,7 +20,7 @@ use super::requests::waiting::WaitingRequests;
 use crate::redis::sentinel::rules::KnownReplicas;
 use crate::redis::sentinel::rules::replicas::Candidates;
 use crate::redis::sentinel::{FailoverState, SentinelVerdict, View, ViewChange};
-use crate::request::{NodeState, RequestId};
+use crate::request::{FailoverSign, NodeState, RequestId};
 
 /// What the machine of a node with sentinels knows beyond that of another server.
 ///
@@ -67,17 +67,23 @@ impl<S> SentinelState<S> {
         }
     }
 
-    /// Returns whether a failover has been under way, or may have been, within the last `span`.
-    pub(super) fn had_failover(
+    /// Returns the most certain sign of a failover within the last `span`.
+    pub(super) fn failover_sign(
         &self,
         now: Instant,
         span: Duration,
         primary: &NodeState,
         connections: &ConnectionSet<S>,
-    ) -> bool {
+    ) -> FailoverSign {
         let confirming_since = connections.current().and_then(Pipeline::confirming_since);
-        self.failover.had_failover(now, span, primary)
-            || self.evidence.was_missing(now, span, confirming_since)
+
+        if self.failover.had_failover(now, span, primary) {
+            FailoverSign::Reported
+        } else if self.evidence.was_missing(now, span, confirming_since) {
+            FailoverSign::Suspected
+        } else {
+            FailoverSign::None
+        }
     }
 }
 
