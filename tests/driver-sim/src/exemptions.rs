@@ -101,8 +101,8 @@ table! {
     /// A write waits for a replica that is late or lost. Then its client goes on without that one.
     LateReplica {
         relaxes: [
-            "backing", "blocked", "cause", "deadline", "error", "fencing", "released", "span",
-            "unreachable",
+            "age", "backing", "blocked", "cause", "deadline", "error", "fencing", "released",
+            "span", "unreachable",
         ],
         used_in: CALLS,
     }

@@ -12,7 +12,7 @@ use redlock_core::{Config, Renewal};
 
 use self::worker::{HeldBack, Ledger, Worker};
 use crate::checks::verdict::Bound;
-use crate::choices::{Choices, duration};
+use crate::choices::{Choices, Millis, duration};
 use crate::defaults::{self, Deployment, Workload};
 use crate::exemptions::{Exemption, tests};
 use crate::run::{check_no_leak, end_faults, simulate};
@@ -95,25 +95,8 @@ async fn phases(world: World, mut choices: Choices) {
         .map(|client| run_client(&world, client, &ledger, choices.split()));
     let mut open: Vec<_> = join_all(clients).await.into_iter().flatten().collect();
     end_faults(&world).await;
-    let counts = open[0].queue.counts().await.unwrap();
-    let has_had_faults =
-        (0..scenario.clients.len()).any(|client| world.state().is_disturbed(client, 0, 0));
-
-    // A closed queue repeats nothing that only an old primary has got.
-    let has_closed_at_former = (0..scenario.clients.len()).any(|client| {
-        let state = world.state();
-        state.closed_at[client].is_some() && state.has_used_former(client)
-    });
-    let exemptions = [
-        (Exemption::Outage, has_had_faults),
-        (Exemption::LostRelease, has_closed_at_former),
-    ];
-    world.state().require_unless(
-        "leftover",
-        counts.claimed == 0,
-        &exemptions,
-        format_args!("{counts:?}"),
-    );
+    check_recovery(&world, &open[0]).await;
+    check_no_claim_is_left(&world, &open[0]).await;
 
     pause(2 * scenario.ttl).await;
     open[0].drain().await;
@@ -141,6 +124,54 @@ async fn phases(world: World, mut choices: Choices) {
     }
     drop(open);
     check_no_leak(&world).await;
+}
+
+/// Checks that the first call after all faults succeeds.
+async fn check_recovery(world: &World, worker: &Worker) {
+    // After a stall, a client leaves an idle connection untested for this long at most.
+    const MEMORY_OF_STALL: Millis = 10_000;
+
+    let has_untested_link = {
+        let state = world.state();
+        let mut links = state.links.iter().filter(|it| it.client == worker.client);
+        let has_silent_link = links.any(|it| it.is_silent && !it.closed_by_client);
+        has_silent_link && state.now < state.faults_end_at + MEMORY_OF_STALL
+    };
+
+    let counts = worker.queue.counts().await;
+    world.state().require_unless(
+        "recovery",
+        counts.is_ok(),
+        &[(Exemption::Outage, has_untested_link)],
+        format_args!("client {} gets {counts:?}", worker.client),
+    );
+    if counts.is_err() {
+        pause(MEMORY_OF_STALL).await;
+    }
+}
+
+/// Checks that each claim has ended, unless its own client has had a fault.
+async fn check_no_claim_is_left(world: &World, worker: &Worker) {
+    let claimed = worker.queue.claimed(u32::MAX).await.unwrap();
+
+    let mut state = world.state();
+    if claimed.is_empty() {
+        state.require("leftover", true, format_args!("no claim is left"));
+    }
+    for item in claimed {
+        let client = state.history.claimers[&*item.id];
+
+        // A closed queue repeats nothing that only an old primary has got.
+        let has_closed_at_former =
+            state.closed_at[client].is_some() && state.has_used_former(client);
+        let exemptions = [
+            (Exemption::Outage, state.is_disturbed(client, 0, 0)),
+            (Exemption::LostRelease, has_closed_at_former),
+        ];
+
+        let message = format_args!("client {client} has left {item:?}");
+        state.require_unless("leftover", false, &exemptions, message);
+    }
 }
 
 /// Runs the callers of a client. Returns a further one, unless the queue was closed. That of the first client never is.

@@ -25,6 +25,8 @@ pub(crate) struct History {
     /// The whole value that the first command with each token had.
     pub(crate) values: BTreeMap<Token, String>,
     pub(crate) reads: Vec<Read>,
+    /// The client that has last claimed each item of the queue.
+    pub(crate) claimers: BTreeMap<String, usize>,
     /// The writes that a server has executed after it has said that it is a replica, with their times.
     pub(crate) writes_at_replicas: Vec<(Millis, Vec<String>)>,
     /// When a server has last executed `FLUSHDB`.

@@ -166,6 +166,10 @@ impl State {
                     .queue
                     .granted
                     .extend(granted.iter().cloned().map(|(fence, id)| (id, fence)));
+
+                let client = self.links[link].client;
+                let claimers = granted.iter().map(|(_, id)| (id.clone(), client));
+                self.history.claimers.extend(claimers);
                 !granted.is_empty()
             }
             (QueueScript::Prolong | QueueScript::Complete | QueueScript::GiveBack, _) => {

@@ -92,6 +92,8 @@ impl State {
         let is_disturbed = |node| self.is_disturbed(client, node, since.saturating_sub(LIFETIME));
         let exemptions = [
             (Exemption::SlowDial, lacks_answer || awaits_handshake),
+            // `WAIT` must follow a write on its own connection.
+            (Exemption::LateReplica, self.has_late_replica(client, since)),
             (
                 Exemption::Outage,
                 is_disturbed(node) || (is_former && is_disturbed(0)),
