@@ -2,7 +2,7 @@
 
 use super::conda;
 use super::program::Program;
-use super::system::SystemProgram;
+use super::system::{Packages, SystemProgram};
 
 /// A server that tests can be run with, or a proxy in front of servers.
 #[derive(Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ static CATALOGUE: [&Entry; 7] = [
         name: "twemproxy",
         source: Source::System(SystemProgram {
             name: "nutcracker",
-            packages: &["nutcracker"],
+            packages: Packages::System(&["nutcracker"]),
         }),
         kind: EntryKind::Proxy,
     },
@@ -83,34 +83,34 @@ pub(super) static DEFAULT_VALKEY: Entry =
 // The server is a link to a program of the tools. So those are needed beside it, also if the system has them.
 pub(super) const REDIS: SystemProgram = SystemProgram {
     name: "redis-server",
-    packages: &["redis-server", "redis-tools"],
+    packages: Packages::System(&["redis-server", "redis-tools"]),
 };
 pub(super) const VALKEY: SystemProgram = SystemProgram {
     name: "valkey-server",
-    packages: &["valkey-server", "valkey-tools"],
+    packages: Packages::System(&["valkey-server", "valkey-tools"]),
 };
 
 pub(super) const ETCD: SystemProgram = SystemProgram {
     name: "etcd",
-    packages: &["etcd-server", "etcd-client"],
+    packages: Packages::Debian13(&["etcd-server", "etcd-client"]),
 };
 
 /// Follows the primary in the tests of failovers behind one address.
 pub(super) const HAPROXY: SystemProgram = SystemProgram {
     name: "haproxy",
-    packages: &["haproxy"],
+    packages: Packages::System(&["haproxy"]),
 };
 
 /// Checks the metrics and alerts of the example service.
 pub(super) const PROMTOOL: SystemProgram = SystemProgram {
     name: "promtool",
-    packages: &["prometheus"],
+    packages: Packages::System(&["prometheus"]),
 };
 
 /// Starts the database of the example service.
 pub(super) const POSTGRES: SystemProgram = SystemProgram {
     name: "pg_ctl",
-    packages: &["postgresql"],
+    packages: Packages::System(&["postgresql"]),
 };
 
 /// The programs that the long job `program` runs under `redlock run`.
@@ -118,23 +118,23 @@ pub(super) const SERVICES: [SystemProgram; 6] = [
     POSTGRES,
     SystemProgram {
         name: "celery",
-        packages: &["python3-celery", "python3-redis"],
+        packages: Packages::System(&["python3-celery", "python3-redis"]),
     },
     SystemProgram {
         name: "gunicorn",
-        packages: &["python3-gunicorn"],
+        packages: Packages::System(&["python3-gunicorn"]),
     },
     SystemProgram {
         name: "nginx",
-        packages: &["nginx"],
+        packages: Packages::System(&["nginx"]),
     },
     SystemProgram {
         name: "tini",
-        packages: &["tini"],
+        packages: Packages::System(&["tini"]),
     },
     SystemProgram {
         name: "dumb-init",
-        packages: &["dumb-init"],
+        packages: Packages::System(&["dumb-init"]),
     },
 ];
 

@@ -10,30 +10,82 @@ use crate::cargo::output;
 /// Returns the path of a script that starts `program`. Fetches the packages if they are not in the cache.
 pub(super) fn unpack(program: &str, packages: &[&str]) -> Result<PathBuf, String> {
     let cache = Cache::of_the_environment()?;
+
     // The harness of the tests looks for this name.
     let folder = cache.folder(&format!("debian-{program}"), |folder| {
-        let text = |error: io::Error| format!("{}: {error}", folder.display());
-        let archives = folder.join("archives");
-        fs::create_dir_all(archives.join("partial")).map_err(text)?;
+        create_archives(folder)?;
         download(packages, folder, &cache)?;
-        for file in fs::read_dir(&archives)
-            .map_err(text)?
-            .flatten()
-            .map(|entry| entry.path())
-        {
-            if file.extension().is_some_and(|extension| extension == "deb") {
-                output(
-                    Command::new("dpkg-deb")
-                        .arg("--extract")
-                        .args([&file, folder]),
-                )?;
-            }
-        }
-        fs::remove_dir_all(archives)
-            .and_then(|()| write_script(folder, program))
-            .map_err(text)
+        extract(folder, program)
     })?;
     Ok(folder.join(program))
+}
+
+/// Does the same with the packages of Debian 13, whatever the system is. They must need only the C library.
+pub(super) fn unpack_from_debian_13(program: &str, packages: &[&str]) -> Result<PathBuf, String> {
+    let cache = Cache::of_the_environment()?;
+
+    // The harness of the tests looks for this name.
+    let folder = cache.folder(&format!("debian-13-{program}"), |folder| {
+        create_archives(folder)?;
+        download_from_debian_13(packages, &folder.join("archives"))?;
+        extract(folder, program)
+    })?;
+    Ok(folder.join(program))
+}
+
+fn create_archives(folder: &Path) -> Result<(), String> {
+    let partial = folder.join("archives/partial");
+    fs::create_dir_all(&partial).map_err(|error| format!("{}: {error}", partial.display()))
+}
+
+/// Replaces the `archives` in `folder` with the files of their packages, and a script that starts `program`.
+fn extract(folder: &Path, program: &str) -> Result<(), String> {
+    let text = |error: io::Error| format!("{}: {error}", folder.display());
+    let archives = folder.join("archives");
+
+    for entry in fs::read_dir(&archives).map_err(text)?.flatten() {
+        let file = entry.path();
+        if file.extension().is_some_and(|extension| extension == "deb") {
+            output(
+                Command::new("dpkg-deb")
+                    .arg("--extract")
+                    .args([&file, folder]),
+            )?;
+        }
+    }
+
+    fs::remove_dir_all(archives).map_err(text)?;
+    write_script(folder, program).map_err(text)
+}
+
+/// Downloads packages without their dependencies. The lists of apt go to `archives` too.
+fn download_from_debian_13(packages: &[&str], archives: &Path) -> Result<(), String> {
+    const SOURCE: &str = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] \
+        http://deb.debian.org/debian trixie main\n";
+
+    println!(
+        "  fetching {} of Debian 13 with apt-get, without installing",
+        packages.join(", ")
+    );
+    let place = archives.display();
+    let settings = format!(
+        "{SETTINGS}Dir::State::lists \"{place}/partial\";\nDir::Etc::sourcelist \"{place}/sources.list\";\n\
+         Dir::Etc::sourceparts \"-\";\n"
+    );
+    for (name, text) in [("sources.list", SOURCE), ("apt.conf", &settings)] {
+        fs::write(archives.join(name), text).map_err(|error| format!("{place}/{name}: {error}"))?;
+    }
+
+    let apt_get = || {
+        let mut command = Command::new("apt-get");
+        command
+            .current_dir(archives)
+            .args(["-qq", "--config-file"])
+            .arg(archives.join("apt.conf"));
+        command
+    };
+    output(apt_get().arg("update"))?;
+    output(apt_get().arg("download").args(packages)).map(drop)
 }
 
 /// Downloads packages to `archives` in `folder`, with those of their dependencies that the system lacks.

@@ -10,15 +10,26 @@ use super::program::Program;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct SystemProgram {
     pub(super) name: &'static str,
-    pub(super) packages: &'static [&'static str],
+    pub(super) packages: Packages,
+}
+
+/// The packages that contain a program.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Packages {
+    System(&'static [&'static str]),
+    /// Those of earlier releases have a version that redlock does not support.
+    Debian13(&'static [&'static str]),
 }
 
 impl SystemProgram {
     /// Finds the program on the `PATH`, or else unpacks its packages into the cache.
     pub(super) fn provide(&self) -> Result<Program, String> {
         let name = self.name;
-        let path =
-            on_the_path(Path::new(name)).map_or_else(|| debian::unpack(name, self.packages), Ok);
+        let unpack = || match self.packages {
+            Packages::System(packages) => debian::unpack(name, packages),
+            Packages::Debian13(packages) => debian::unpack_from_debian_13(name, packages),
+        };
+        let path = on_the_path(Path::new(name)).map_or_else(unpack, Ok);
         let advice = |reason| {
             format!("{name} is not on the PATH, and cannot be fetched: install it\n{reason}")
         };

@@ -10,7 +10,7 @@ use crate::harness::server::on_the_path_or_fetched;
 /// The server that the environment names, the one on the `PATH`, or the one that `cargo xtask servers` has fetched.
 pub(super) fn server() -> OsString {
     env::var_os(VARIABLE)
-        .unwrap_or_else(|| on_the_path_or_fetched("etcd", "debian-etcd/usr/bin/etcd"))
+        .unwrap_or_else(|| on_the_path_or_fetched("etcd", "debian-13-etcd/usr/bin/etcd"))
 }
 
 /// The `etcdctl` beside the server, or the one on the `PATH`.
