@@ -271,9 +271,10 @@ table! {
         relaxes: ["exclusion", "loss"],
         gap: ("docs/guide/7-guarantees.md", "A server gets its first replica"),
     }
-    /// Only `INFO` shows an eviction, and tells two primaries apart.
+    /// Only `INFO` shows an eviction, and tells two primaries apart. Without it, only a dial notices
+    /// a new replica, and health shows what the last dial of any connection has found.
     NoInfo {
-        relaxes: ["exclusion"],
+        relaxes: ["exclusion", "health"],
         used_in: MIXED,
         gap: ("README.md", "too few permissions"),
     }

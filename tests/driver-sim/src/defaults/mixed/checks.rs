@@ -129,7 +129,11 @@ pub(super) async fn compare_health(world: &World, processes: &[Process], choices
             Exemption::UnknownFollower,
             is_standby_unknown || is_uncounted,
         );
-        state.require_unless("health", is_true, &[follower], message);
+        let no_info = (
+            Exemption::NoInfo,
+            state.has_link_without_replica(process.client),
+        );
+        state.require_unless("health", is_true, &[follower, no_info], message);
 
         let is_true = state.scenario.has_info || !is_in_force(Hazard::Eviction);
         state.require("health", is_true, message);

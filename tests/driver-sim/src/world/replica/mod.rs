@@ -103,6 +103,16 @@ impl State {
         interval + self.scenario.timeout
     }
 
+    /// Returns whether a client without `INFO` uses a connection that has yet to notice a replica.
+    pub(crate) fn has_link_without_replica(&self, client: usize) -> bool {
+        let mut links = self.links.iter().filter(|it| it.client == client);
+        let has_link = links.any(|it| {
+            let is_in_use = it.has_served && it.kind.has_timeout() && !it.closed_by_client;
+            is_in_use && !it.has_counted_replica
+        });
+        has_link && !self.scenario.has_info
+    }
+
     /// Lets the replica of a node get no writes until this time, unless it has a fault.
     pub(crate) fn cut_replica(&mut self, node: usize, until: Millis, is_promoted: bool) {
         let replica = &mut self.servers[node].replica;
@@ -296,6 +306,7 @@ impl State {
             self.confirm(link);
             let times = self.confirmation_times(link);
             let count = times.iter().filter(|at| **at <= self.now).count();
+            self.links[link].has_counted_replica |= count > 0;
 
             // A primary that was made a replica lists no replicas.
             let is_replica = self.now < self.servers[self.links[link].server].read_only_until;
