@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::mem::{self, DropGuard};
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -23,6 +24,8 @@ pub(super) struct Observer {
     name: Arc<str>,
     tracker: HealthTracker,
     requests: Mutex<DueReplies>,
+    /// Whether a task waits for the end of the incident.
+    awaits_end: AtomicBool,
 }
 
 #[derive(Default)]
@@ -160,35 +163,38 @@ impl Observer {
         self.tracker.on_down(due, Cause::new(CauseKind::Timeout))
     }
 
-    /// Changes the requests under their lock, and logs the resulting event outside it. Returns when
-    /// the incident ends, if the node has just recovered.
-    fn update(
-        &self,
-        change: impl FnOnce(&mut DueReplies) -> Option<HealthEvent>,
-    ) -> Option<Instant> {
-        let event = change(&mut lock(&self.requests))?;
-        event.log(&self.name);
+    /// Changes the requests under their lock, and logs the resulting event outside it. Returns
+    /// whether the node has just recovered.
+    fn update(&self, change: impl FnOnce(&mut DueReplies) -> Option<HealthEvent>) -> bool {
+        let Some(event) = change(&mut lock(&self.requests)) else {
+            return false;
+        };
 
-        match event {
-            HealthEvent::Recovered(ends_at) => Some(ends_at),
-            _ => None,
-        }
+        event.log(&self.name);
+        matches!(event, HealthEvent::Recovered(_))
     }
 
-    /// Logs the node as back at `ends_at`, unless it fails again. No further request may come to
-    /// notice that. If the runtime stops first, the node is logged as back then.
+    /// Logs the node as back when its incident ends, because no further request may come to notice
+    /// that. If the runtime stops first, the node is logged as back then.
     #[cold]
-    fn end_incident_at(self: &Arc<Self>, runtime: &AnyRuntime, ends_at: Instant) {
-        let at_end = DropGuard::new(Arc::clone(self), move |observer| {
-            if let Some(event) = observer.tracker.end_incident_early(ends_at) {
-                event.log(&observer.name);
+    fn await_end_of_incident(self: &Arc<Self>, runtime: &AnyRuntime) {
+        if self.awaits_end.swap(true, Ordering::Relaxed) {
+            return;
+        }
+
+        let observer = DropGuard::new(Arc::clone(self), |observer| {
+            observer.awaits_end.store(false, Ordering::Relaxed);
+            if let Some(ends_at) = observer.tracker.incident_ends_at() {
+                observer.end_incident_if_over(ends_at);
             }
         });
 
         let clock = runtime.clone();
         let _ = runtime.spawn(async move {
-            clock.sleep_until(ends_at).await;
-            drop(at_end);
+            while let Some(ends_at) = observer.tracker.incident_ends_at() {
+                clock.sleep_until(ends_at).await;
+                observer.end_incident_if_over(ends_at);
+            }
         });
     }
 }
@@ -243,7 +249,7 @@ impl Expected {
             self.observer.tracker.on_reply_time(now, took);
         }
 
-        let incident_ends_at = self.observer.update(|requests| {
+        let has_recovered = self.observer.update(|requests| {
             // The request is gone if it has timed out, or a later one has a result.
             let due = requests.due.remove(&number)?;
             if let Err(fault) = result
@@ -272,8 +278,8 @@ impl Expected {
             self.observer.on_result(now, due, result)
         });
 
-        if let Some(ends_at) = incident_ends_at {
-            self.observer.end_incident_at(&self.runtime, ends_at);
+        if has_recovered {
+            self.observer.await_end_of_incident(&self.runtime);
         }
     }
 
