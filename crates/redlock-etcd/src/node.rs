@@ -226,18 +226,21 @@ impl EtcdNode {
     }
 }
 
-/// Returns the URL of a member without its scheme, user and password.
+/// Returns the URL of a member without its scheme, and without the parts that may have a password.
 fn address(member: &str) -> &str {
     let prefix_and_address = member.rsplit_once('@').or_else(|| member.split_once("://"));
-    match prefix_and_address {
-        Some((_, address)) => address,
-        None => member,
-    }
+    without_options(prefix_and_address.map_or(member, |(_, address)| address))
+}
+
+fn without_options(address: &str) -> &str {
+    address
+        .split_once('?')
+        .map_or(address, |(before, _)| before)
 }
 
 fn invalid(address: &str, reason: &str) -> ConfigError {
     ConfigError::InvalidNode {
-        node: address.into(),
+        node: without_options(address).into(),
         reason: reason.into(),
     }
 }

@@ -1,6 +1,7 @@
 //! Makes the node for `etcd://HOST:PORT,HOST:PORT,...`, and for `etcds://` with TLS.
 
 use redlock_etcd::EtcdNode;
+use redlock_tokio::Address;
 
 use super::password::{self, Password};
 use super::tls::Certificates;
@@ -20,6 +21,15 @@ pub(super) fn node(
              etcd://HOST:PORT,HOST:PORT,...",
         ));
     };
+
+    // Only the options are checked, because a password before the hosts is used.
+    let (_, options) = url.split_once('?').unwrap_or_default();
+    if Address::from(format!("etcd://any?{options}")).has_secret() {
+        return Err(Failure::usage(
+            "an option of the URL asks for a password and has no effect: write \
+             etcd://USER@HOST:PORT, and put the password into REDLOCK_PASSWORD",
+        ));
+    }
 
     let scheme = if urls::has_tls(url) { "https" } else { "http" };
     let members = urls::host(url).trim_end_matches('/');
@@ -82,5 +92,19 @@ mod tests {
                 .contains("REDLOCK_PASSWORD")
         );
         assert!(name("etcd://a", "").unwrap_err().message.contains("port"));
+    }
+
+    #[test]
+    fn options_are_not_shown_and_a_password_in_them_is_refused() {
+        assert_eq!(name("etcd://a:1?token=hunter2", "").unwrap(), "etcd://a:1");
+
+        for (url, words) in [
+            ("etcd://a:1?password=hunter2", "REDLOCK_PASSWORD"),
+            ("etcd://a?token=hunter2", "port"),
+        ] {
+            let message = name(url, "").unwrap_err().message;
+            assert!(message.contains(words), "{message}");
+            assert!(!message.contains("hunter2"), "{message}");
+        }
     }
 }

@@ -31,7 +31,7 @@ pub(super) fn assert_usable() {
         if let Err(error) = Command::new(&program).arg(argument).output() {
             panic!(
                 "these tests need etcd, and `{} {argument}` failed: {error}\nFetch it with `cargo xtask servers`, install it \
-                 (Debian, Ubuntu: `apt-get install etcd-server etcd-client`), or name the server in {VARIABLE}.",
+                 (Debian 13: `apt-get install etcd-server etcd-client`), or name the server in {VARIABLE}.",
                 program.display()
             );
         }

@@ -293,6 +293,7 @@ mod tests {
                 "a:6379/3",
             ),
             ("redis://u:p@a?auth[]=u&auth[]=p&password=p", "u:p@a:6379/0"),
+            ("redis://:p@a?auth[]=default&auth[]=p", ":p@a:6379/0"),
             ("redis://a?virtual_host=/&auth_type=x", "a:6379/0"),
             #[cfg(unix)]
             ("unix:///s?db=3&user=u&pass=p", "u:p@unix:/s/3"),
