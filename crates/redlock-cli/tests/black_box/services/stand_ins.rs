@@ -138,14 +138,12 @@ fn service_that_has_reloaded_and_then_fails_leaves_its_helper_without_the_lease(
     }
     thread::sleep(ms(1_000));
     fs::write(job.files.path("exit"), "").unwrap();
-    assert_eq!(
-        (
-            leader.finish().code,
-            job.is_locked(),
-            job.messages().as_str()
-        ),
-        (1, false, "")
-    );
+    assert_eq!((leader.finish().code, job.is_locked()), (1, false));
+
+    let messages = job.messages();
+    let is_only_the_notice =
+        messages.lines().count() == 1 && messages.ends_with("running without the lease\n");
+    assert!(is_only_the_notice, "{messages}");
     assert!(job.has_workers() && !job.files.exists("signals"));
 }
 

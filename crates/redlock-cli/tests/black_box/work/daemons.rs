@@ -119,8 +119,16 @@ fn what_a_daemon_starts_later_is_no_work_but_what_the_work_starts_is() {
 }
 
 #[test]
-fn what_a_command_leaves_in_another_session_goes_on_and_is_named_if_the_command_was_killed() {
-    for (end, code) in [("exit 5", 5), ("kill -KILL $$", 137)] {
+fn what_a_command_leaves_in_another_session_goes_on_and_is_named_after_a_failure() {
+    for (end, code, words) in [
+        ("exit 0", 0, None),
+        ("exit 5", 5, Some("the command leaves process")),
+        (
+            "kill -KILL $$",
+            137,
+            Some("killed by SIGKILL; it leaves process"),
+        ),
+    ] {
         let job = Job::new();
         let script = format!("setsid sh stubborn & until [ -s pids ]; do sleep 0.02; done; {end}");
         assert_eq!(
@@ -129,16 +137,15 @@ fn what_a_command_leaves_in_another_session_goes_on_and_is_named_if_the_command_
         );
         assert!(job.has_workers() && !job.is_locked() && !job.files.exists("signals"));
         let (messages, name) = (job.messages(), format!(" {} (sh)", job.await_workers(1)[0]));
-        let is_named =
-            messages.contains("killed by SIGKILL; it leaves process") && messages.contains(&name);
-        assert!(
-            if code == 137 {
-                is_named && messages.lines().count() == 1
-            } else {
-                messages.is_empty()
-            },
-            "{messages}"
-        );
+        let is_right = match words {
+            Some(words) => {
+                messages.contains(words)
+                    && messages.contains(&name)
+                    && messages.lines().count() == 1
+            }
+            None => messages.is_empty(),
+        };
+        assert!(is_right, "{messages}");
     }
 }
 

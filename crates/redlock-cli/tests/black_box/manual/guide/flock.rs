@@ -87,8 +87,8 @@ fn script_locks_itself() {
     let page = include_str!("../../../../../../docs/reference/migrating.md");
     let is_the_line = |line: &&str| line.contains("exec redlock run");
     let line = page.lines().find(is_the_line).unwrap();
-    site.write("script", &format!("#!/bin/sh\n{line}\n\"$@\"\n"));
-    let run = || site.spawn("chmod +x script && ./script job").finish().code;
+    site.install("locked", &format!("#!/bin/sh\n{line}\n\"$@\"\n"));
+    let run = || site.spawn("./locked job").finish().code;
 
     let mut holder = hold_both_locks(&site);
     assert_eq!((run(), &*site.steps()), (75, "holder"));
