@@ -183,7 +183,8 @@ table! {
 
     /// The protections cover one failure at a time. Only the mix plays several, and there a holder
     /// whose key is lost may be cut off too, or a replica may be promoted while it is late. A
-    /// span that is sent again after a broken connection may count before a late replica has it.
+    /// span that is sent again after a broken connection may count before the replica has it, which
+    /// does harm only if a failover follows.
     TwoFailures {
         relaxes: ["backing", "exclusion", "fencing", "loss", "lost", "span"],
         used_in: MIXED,
@@ -271,8 +272,8 @@ table! {
         relaxes: ["exclusion", "loss"],
         gap: ("docs/guide/7-guarantees.md", "A server gets its first replica"),
     }
-    /// Only `INFO` shows an eviction, and tells two primaries apart. Without it, only a dial notices
-    /// a new replica, and health shows what the last dial of any connection has found.
+    /// Only `INFO` shows an eviction, and tells two primaries apart. Without it, each connection
+    /// learns the state of a replica by itself, and health shows what any of them has found last.
     NoInfo {
         relaxes: ["exclusion", "health"],
         used_in: MIXED,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use redlock_core::{FencingToken, MemoryNode, Token};
 
-use super::call::Call;
+use super::call::{Call, LockKind};
 use super::progress::LONGEST_SILENCE;
 use crate::choices::{Millis, millis};
 use crate::coverage::Situation;
@@ -72,6 +72,7 @@ impl State {
         );
         let lease = LeaseRecord {
             client: call.client,
+            is_part: call.kind == LockKind::Locks,
             resources: resources.to_vec(),
             config: call.config.clone(),
             granted_at: granted_at.unwrap_or(self.now),
@@ -143,14 +144,14 @@ impl State {
             .iter()
             .filter(|(_, it)| Some(it.granted_at) < flushed_at);
         let flushed: Vec<_> = flushed
-            .map(|(token, it)| (*token, it.received_at, it.ended_at))
+            .map(|(token, it)| {
+                let was_incomplete = it.is_part && Some(it.received_at) >= flushed_at;
+                (*token, was_incomplete, it.ended_at)
+            })
             .collect();
 
-        for (token, received_at, ended_at) in flushed {
-            let during_acquire = (
-                Exemption::FlushDuringAcquire,
-                Some(received_at) >= flushed_at,
-            );
+        for (token, was_incomplete, ended_at) in flushed {
+            let during_acquire = (Exemption::FlushDuringAcquire, was_incomplete);
             let message = format_args!("{} is flushed, and is in use", Short(token));
             self.require_unless("told", ended_at.is_some(), &[during_acquire], message);
         }
@@ -424,6 +425,7 @@ impl State {
                 (true, Some(replica)) if replica.is_optional(self.now) => {
                     Kept::ExceptAtLateReplicas
                 }
+                (false, _) if self.has_restored(node, token) => Kept::No,
                 _ if self.has_forgotten(node, token) => Kept::ExceptWhereLost,
                 _ => Kept::No,
             }
@@ -433,6 +435,13 @@ impl State {
         let mut nodes: Vec<_> = (0..self.scenario.nodes).map(of_node).collect();
         nodes.sort_unstable();
         nodes[self.scenario.quorum() - 1]
+    }
+
+    /// Returns whether a lease has set its keys again since a node has last lost them.
+    fn has_restored(&self, node: usize, token: Token) -> bool {
+        let emptied_at = self.servers[node].emptied_at;
+        let mut grants = self.history.grants(token);
+        grants.any(|grant| grant.is_restore && grant.node == node && Some(grant.at) > emptied_at)
     }
 
     pub(super) fn has_forgotten(&self, node: usize, token: Token) -> bool {

@@ -263,7 +263,7 @@ async fn fail_over(world: &World, span: Millis, choices: &mut Choices) {
 /// Promotes the replica behind a plain URL. The old primary stays a primary for `span`, after the
 /// address has begun to lead to the new one.
 async fn keep_old_primary(world: &World, span: Millis, choices: &mut Choices) {
-    await_healthy_replica(world).await;
+    withhold_fault_until_replica_is_healthy(world).await;
 
     world.state().cut_links_that_miss_replica();
 
@@ -293,7 +293,7 @@ async fn keep_old_primary(world: &World, span: Millis, choices: &mut Choices) {
 /// Crashes the primary behind a plain URL, and promotes its replica. The old primary returns, and
 /// stays a primary for `span` after its guard.
 async fn restart_old_primary(world: &World, span: Millis, choices: &mut Choices) {
-    await_healthy_replica(world).await;
+    withhold_fault_until_replica_is_healthy(world).await;
 
     let (outage, returns_after) = (choices.within(1..=3_000), choices.within(0..=2_000));
     let promoted_at = world.now() + outage;
@@ -338,6 +338,15 @@ async fn disturb_replica(
         }
     }
     await_healthy_replica(world).await;
+}
+
+async fn withhold_fault_until_replica_is_healthy(world: &World) {
+    let server = world.state().primary();
+    let is_healthy = world.state().has_healthy_replica(server);
+
+    if !is_healthy && world.state().withholds(Exemption::TwoFailures) {
+        await_healthy_replica(world).await;
+    }
 }
 
 async fn await_healthy_replica(world: &World) {

@@ -1,6 +1,7 @@
 //! Makes random calls of a queue, and checks what they return.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::future::join_all;
@@ -32,6 +33,9 @@ const CLAIM_WITHIN: &str = "claim_within";
 /// An id and a payload. Each is sent once: the payload is 0 for an add, and 1 for an update.
 type Version = (String, u8);
 
+/// The time from the beginning of a call to its end.
+type CallTime = RangeInclusive<Millis>;
+
 /// What all callers were told.
 #[derive(Default)]
 pub(super) struct Ledger {
@@ -40,10 +44,10 @@ pub(super) struct Ledger {
     clears: bool,
     updated: BTreeSet<String>,
     removed: BTreeSet<String>,
-    /// The versions whose add or update was `Ok`, and when that call began.
-    stored: BTreeMap<Version, Millis>,
-    /// The versions for which a worker has called `complete`, and when the last call began that was `Ok`.
-    completed: BTreeMap<Version, Option<Millis>>,
+    /// The versions whose add or update was `Ok`, and the time of that call.
+    stored: BTreeMap<Version, CallTime>,
+    /// The versions for which a worker has called `complete`, and the time of the last call that was `Ok`.
+    completed: BTreeMap<Version, Option<CallTime>>,
     fencing: BTreeMap<String, u64>,
     /// For each client, until when each of its claims can have an attempt in flight.
     claims: BTreeMap<usize, Vec<Millis>>,
@@ -73,7 +77,7 @@ impl Ledger {
 
     /// Checks that each version that was stored is completed, replaced by a completed one, or deleted.
     pub(super) fn check_no_item_is_lost(&self, state: &mut State) {
-        for (version @ (id, payload), begun) in &self.stored {
+        for (version @ (id, payload), call) in &self.stored {
             let is_deleted = self.clears
                 || self.removed.contains(id)
                 || state.servers[0].queue.deletable.contains(id);
@@ -82,7 +86,7 @@ impl Ledger {
             }
 
             let is_done = (*payload..=1).any(|it| self.completed.contains_key(&(id.clone(), it)));
-            let crash = (Exemption::CrashOfQueue, state.has_lost_data_since(*begun));
+            let crash = (Exemption::CrashOfQueue, state.may_have_undone(call));
             let message = format_args!("no worker has completed {version:?}");
             state.require_unless("loss", is_done, &[crash], message);
         }
@@ -189,7 +193,8 @@ impl Worker {
             .await
             .is_some()
         {
-            self.ledger().stored.insert((id, 0), begun);
+            let call = begun..=self.world.now();
+            self.ledger().stored.insert((id, 0), call);
         }
     }
 
@@ -206,9 +211,10 @@ impl Worker {
         };
         let begun = self.world.now();
         if self.call("add_many", timeout, add).await.is_some() {
+            let call = begun..=self.world.now();
             self.ledger()
                 .stored
-                .extend(items.map(|(id, _)| ((id, 0), begun)));
+                .extend(items.map(|(id, _)| ((id, 0), call.clone())));
         }
     }
 
@@ -239,7 +245,8 @@ impl Worker {
                 .await
                 .is_some()
         {
-            self.ledger().stored.insert((id, 1), begun);
+            let call = begun..=self.world.now();
+            self.ledger().stored.insert((id, 1), call);
         }
     }
 
@@ -294,8 +301,9 @@ impl Worker {
             self.client
         ));
         if completed.is_ok() {
-            let earlier = self.ledger().completed.insert(version.clone(), Some(begun));
-            check_once(&mut state, &version, earlier.flatten());
+            let call = Some(begun..=state.now);
+            let earlier = self.ledger().completed.insert(version.clone(), call);
+            check_once(&mut state, &version, earlier.flatten().as_ref());
         }
         state.check_write_duration(
             self.client,
@@ -392,7 +400,7 @@ impl Worker {
         check_once(
             &mut state,
             &version,
-            ledger.completed.get(&version).copied().flatten(),
+            ledger.completed.get(&version).and_then(Option::as_ref),
         );
         state.require(
             "attempts",
@@ -421,8 +429,8 @@ impl Worker {
 }
 
 /// Checks that a version which is handed out or completed has not been completed before.
-fn check_once(state: &mut State, version: &Version, completed_at: Option<Millis>) {
-    let is_undone = completed_at.is_some_and(|at| state.has_lost_data_since(at));
+fn check_once(state: &mut State, version: &Version, completed_at: Option<&CallTime>) {
+    let is_undone = completed_at.is_some_and(|call| state.may_have_undone(call));
     let is_sent_twice = state.servers[0].queue.sent_twice.contains(&version.0);
     let exemptions = [
         (Exemption::CrashOfQueue, is_undone),

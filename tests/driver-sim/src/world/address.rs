@@ -71,6 +71,12 @@ impl State {
         grants.any(|it| self.is_former_behind_address(it.node))
     }
 
+    /// Returns whether this token was granted on a connection that the address has led to an old primary.
+    pub(crate) fn is_granted_after_dial_to_former(&self, token: Token) -> bool {
+        let mut grants = self.history.grants(token);
+        grants.any(|it| self.links[it.link].is_dialed_to_former)
+    }
+
     /// Returns whether an old primary behind the address has executed an extension of this token.
     pub(crate) fn is_extended_at_former(&self, token: Token) -> bool {
         let mut commands = self.history.commands_of(token);

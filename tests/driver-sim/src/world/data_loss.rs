@@ -2,6 +2,8 @@
 //!
 //! The members of a cluster keep their keys in one place. So these operations affect all slots.
 
+use std::ops::RangeInclusive;
+
 use redlock_core::MemoryNode;
 use redlock_tests::harness::bulk;
 
@@ -16,6 +18,8 @@ pub(super) struct Disk {
     saved_at: Millis,
     /// When the server has last crashed, and so gone back to these keys.
     loaded_at: Option<Millis>,
+    /// The times of the writes that its crashes have undone.
+    undone: Vec<RangeInclusive<Millis>>,
 }
 
 impl Disk {
@@ -27,6 +31,7 @@ impl Disk {
     /// Returns the keys, and when they were saved.
     fn load(&mut self, now: Millis) -> (MemoryNode, Millis) {
         self.loaded_at = Some(now);
+        self.undone.push(self.saved_at..=now);
         (self.keys.clone(), self.saved_at)
     }
 }
@@ -72,6 +77,7 @@ impl State {
     /// Crashes a server. After `span` it starts without any key, not even the fencing counter.
     pub(crate) fn restart_empty(&mut self, server: usize, span: Millis) {
         self.servers[server].disk.save(MemoryNode::new(), self.now);
+        self.servers[server].disk.undone.push(0..=self.now);
         self.restart_from_snapshot(server, span);
         self.servers[server].ids.forget_stream();
     }
@@ -103,6 +109,12 @@ impl State {
         self.servers
             .iter()
             .any(|server| server.disk.loaded_at >= Some(since))
+    }
+
+    /// Returns whether a crash may have undone the write of a call that has lasted for this time.
+    pub(crate) fn may_have_undone(&self, call: &RangeInclusive<Millis>) -> bool {
+        let mut undone = self.servers.iter().flat_map(|server| &server.disk.undone);
+        undone.any(|writes| writes.start() <= call.end() && call.start() <= writes.end())
     }
 
     /// Gives a node other keys, within the same run.

@@ -90,6 +90,8 @@ impl Role {
 /// A lease that a caller got.
 pub(crate) struct LeaseRecord {
     pub(crate) client: usize,
+    /// Whether it is one of the leases of `Locks`.
+    pub(crate) is_part: bool,
     pub(crate) resources: Vec<Arc<str>>,
     pub(crate) config: Config,
     /// When a majority had granted it.

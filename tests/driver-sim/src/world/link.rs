@@ -28,6 +28,8 @@ pub(crate) struct Link {
     pub(super) reported_evictions: u64,
     /// Whether a list on it has had a replica.
     pub(super) has_seen_replica: bool,
+    /// Its server was an old primary behind the address when it was opened.
+    pub(super) is_dialed_to_former: bool,
     /// Whether a `WAIT` on it has counted a replica.
     pub(super) has_counted_replica: bool,
     /// Whether any of its commands has named a key.

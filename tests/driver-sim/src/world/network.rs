@@ -53,6 +53,7 @@ impl State {
             server,
             kind,
             opened_at: self.now,
+            is_dialed_to_former: self.is_former_behind_address(server),
             accepted_at,
             ..Link::default()
         });
@@ -366,7 +367,7 @@ impl State {
     /// a reply of the last seconds was late.
     fn pause_after_silence(&self, link: usize) -> Millis {
         let Link { client, server, .. } = self.links[link];
-        let earlier = self.links[..link]
+        let mut earlier = self.links[..link]
             .iter()
             .filter(|it| it.client == client && it.server == server);
 
@@ -377,8 +378,8 @@ impl State {
             .map(|reply| 2 * (reply.end - reply.start))
             .max();
 
-        let silences = earlier.filter(|it| it.is_silent && !it.is_cut).count();
-        let backoff = 2_000 * silences.min(2) as Millis;
+        let follows_silence = earlier.any(|it| it.is_silent && !it.is_cut);
+        let backoff = if follows_silence { 2_000 } else { 0 };
         after_late_reply.unwrap_or(0).max(backoff)
     }
 

@@ -104,9 +104,14 @@ pub(super) async fn compare_health(world: &World, processes: &[Process], choices
     for process in processes {
         let name = format!("{{a}}health.{}", process.client);
         let lock = process.manager.lock(&*name);
-        let Ok(lease) = lock.acquire_within(duration(15_000)).await else {
-            continue;
-        };
+        let begun = world.now();
+        let acquired = lock.acquire_within(duration(15_000)).await;
+        world.state().require(
+            "progress",
+            acquired.is_ok(),
+            format_args!("client {} gets {acquired:?}", process.client),
+        );
+        let Ok(lease) = acquired else { continue };
 
         // A connection that is being replaced may have ruled out the replica. The next one does so
         // at the renewal that follows.
@@ -131,7 +136,7 @@ pub(super) async fn compare_health(world: &World, processes: &[Process], choices
         );
         let no_info = (
             Exemption::NoInfo,
-            state.has_link_without_replica(process.client),
+            state.has_link_unaware_of_replica(process.client, begun),
         );
         state.require_unless("health", is_true, &[follower, no_info], message);
 

@@ -4,6 +4,7 @@ use redlock_core::Token;
 
 use crate::choices::Millis;
 use crate::exemptions::Exemption;
+use crate::world::address::PAUSE;
 use crate::world::history::Short;
 use crate::world::state::State;
 
@@ -35,16 +36,28 @@ pub(super) fn require_one_holder(state: &mut State, last: Grant, is_valid: bool,
     let since_last = |at: Option<Millis>| at.filter(|at| *at >= last.begun);
     let (scenario, history) = (&state.scenario, &state.history);
 
-    let is_flushed = since_last(history.flushed_at).is_some();
+    // A grant that waits for a late replica can be older than the last lease.
+    let is_flushed = history.flushed_at >= Some(last.begun.min(next.begun));
     let is_at_former = state.is_granted_at_former(last.token)
         || state.is_extended_at_former(last.token)
         || state.is_connected_to_former(last.client)
         || state.is_granted_at_former(next.token);
 
+    let is_misled = [last, next]
+        .iter()
+        .any(|it| state.is_granted_after_dial_to_former(it.token));
+
     // Behind a plain URL, the guard after a promotion lets the holder hear of its loss.
     let promoted_at = since_last(history.late_replica_promoted_at);
     let has_guard = scenario.has_one_address() && scenario.has_info;
     let is_unguarded = promoted_at.is_some() && !has_guard;
+
+    // A client stays at an old primary if it has gone on without the replica, or its redial fails.
+    let has_failed_redial =
+        |it: &Grant| state.has_command_fault(it.client, it.begun.saturating_sub(PAUSE));
+    let misses_promotion = is_at_former
+        && (history.late_replica_promoted_at.is_some()
+            || [last, next].iter().any(has_failed_redial));
 
     let emptied_at = since_last(state.servers[0].emptied_at);
     let is_cut_off = |at| history.node_fault_until > at || state.has_command_fault(last.client, at);
@@ -63,12 +76,15 @@ pub(super) fn require_one_holder(state: &mut State, last: Grant, is_valid: bool,
     let has_follower = scenario.follower.is_some();
     let exemptions = [
         (Exemption::Flush, is_flushed),
-        (Exemption::OldPrimary, is_at_former),
+        (Exemption::OldPrimary, is_misled),
         (
             Exemption::TwoFailures,
-            is_unguarded || misses_guard || is_lost_elsewhere,
+            is_unguarded || misses_guard || misses_promotion || is_lost_elsewhere,
         ),
-        (Exemption::NoInfo, !scenario.has_info && is_evicted),
+        (
+            Exemption::NoInfo,
+            !scenario.has_info && (is_evicted || is_at_former),
+        ),
         (
             Exemption::UnknownFollower,
             !scenario.has_info && has_follower && state.loses_grant(last.token),

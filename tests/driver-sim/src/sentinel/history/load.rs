@@ -215,6 +215,7 @@ impl Load {
     }
 
     async fn watch_leader(self) {
+        let mut valid_at = self.world.now();
         loop {
             pause(CHECK_INTERVAL).await;
             let shared = self.shared.lock().unwrap();
@@ -222,7 +223,16 @@ impl Load {
 
             self.check_backing(LEADER, lease);
             let is_valid = lease.is_valid();
-            let outage = (Exemption::Outage, shared.outage_until.is_some());
+            if is_valid {
+                valid_at = self.world.now();
+            }
+
+            // A lease that was not renewed during an outage can still expire after it.
+            let is_by_outage = |until: Millis| valid_at < until.saturating_add(TTL);
+            let outage = (
+                Exemption::Outage,
+                shared.outage_until.is_some_and(is_by_outage),
+            );
             self.world.state().require_unless(
                 "lost",
                 is_valid,

@@ -103,12 +103,13 @@ impl State {
         interval + self.scenario.timeout
     }
 
-    /// Returns whether a client without `INFO` uses a connection that has yet to notice a replica.
-    pub(crate) fn has_link_without_replica(&self, client: usize) -> bool {
+    /// Returns whether a client without `INFO` uses a connection that has yet to notice the state of
+    /// the replica: it has counted none, or was opened from `since` on.
+    pub(crate) fn has_link_unaware_of_replica(&self, client: usize, since: Millis) -> bool {
         let mut links = self.links.iter().filter(|it| it.client == client);
         let has_link = links.any(|it| {
             let is_in_use = it.has_served && it.kind.has_timeout() && !it.closed_by_client;
-            is_in_use && !it.has_counted_replica
+            is_in_use && (!it.has_counted_replica || it.opened_at >= since)
         });
         has_link && !self.scenario.has_info
     }
