@@ -120,7 +120,10 @@ impl Acquiring {
         }
 
         // The count begins again after each refusal, so other attempts lie in between.
-        if self.attempts > 1 {
+        let follows_other_attempts = self.attempts > 1;
+        // A guard prolongs the limits of callers, and the wait for a replica before it does not.
+        let is_of_other_kind = pause.is_for_replica != is_for_replica;
+        if follows_other_attempts || is_of_other_kind {
             pause.since = sent_at;
         }
         pause.is_for_replica = is_for_replica;

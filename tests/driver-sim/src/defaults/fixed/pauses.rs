@@ -13,7 +13,7 @@ use crate::choices::{Choices, Millis, duration};
 use crate::defaults::Deployment;
 use crate::defaults::faults::GUARD;
 use crate::scenario::Scenario;
-use crate::world::address::PAUSE;
+use crate::world::address::{PAUSE, Routing};
 use crate::world::cache::Policy;
 use crate::world::handle::{World, pause};
 use crate::world::replica::ReplicaState;
@@ -80,6 +80,34 @@ fn limit_begins_after_the_pause_unless_a_replica_is_lost() {
                 .state()
                 .require("deadline", in_time.contains(took), message);
         }
+    });
+}
+
+#[test]
+fn guard_after_a_lost_replica_prolongs_a_limit_only_by_its_own_time() {
+    let scenario = |_, choices: &mut Choices| calm_scenario(Deployment::Plain, choices);
+
+    play_cases([3_000, 4_500], scenario, async |world, follows_after| {
+        let lock = super::lock(&world, 0);
+        lock.acquire().await.unwrap().release().await.unwrap();
+        world.state().synchronize(0);
+        world.state().promote_beside_primary(60_000);
+
+        // The address follows during the pause, and the guard of the new primary begins.
+        let limit = 2_500;
+        let wait_behind = async {
+            pause(follows_after).await;
+            world.state().set_routing(Routing::Current);
+
+            let begun = world.now();
+            let result = lock.acquire_within(duration(limit)).await;
+            require(&world, "taken", result.is_err_and(|it| it.is_taken()));
+            world.now() - begun
+        };
+        let (lease, took) = join(lock.acquire(), wait_behind).await;
+
+        require_ok(&world, lease);
+        require(&world, "deadline", took <= limit + GUARD + 1_000);
     });
 }
 
