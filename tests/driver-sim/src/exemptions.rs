@@ -305,6 +305,12 @@ table! {
         used_in: LINE,
         gap: ("docs/choosing.md", "each further process that waits for the same lock adds"),
     }
+    /// The node of a line is slow for some managers only. They form their line at the next node, and
+    /// the first waiters of both lines race.
+    SplitLine {
+        relaxes: ["line"],
+        gap: ("docs/reference/waiting.md", "slow for some managers only"),
+    }
     /// The largest fleets behind sidecars for TLS do not recover from a cold start.
     ColdStartBehindSidecars {
         relaxes: ["connections", "recovery"],

@@ -388,16 +388,24 @@ impl State {
         self.require_unless("span", kept == Kept::Everywhere, &exemptions, message);
     }
 
-    /// Returns whether the only primary keeps the span of a lease, and has got its release on two connections.
+    /// Returns whether a majority of the primaries keeps the span of a lease, and one of them has got
+    /// its release on two connections.
     fn has_span_from_other_link(&self, token: Token, until: Millis) -> bool {
-        let commands = self.history.commands_of(token);
-        let mut releases = commands.filter(|it| matches!(it.role, Role::DelayedRelease(_)));
-        let first_link = releases.next().map(|it| it.link);
-        let is_repeated = releases.any(|it| Some(it.link) != first_link);
+        let is_repeated_at = |node| {
+            let commands = self.history.commands_of(token);
+            let mut releases =
+                commands.filter(|it| it.node == node && matches!(it.role, Role::DelayedRelease(_)));
+            let first_link = releases.next().map(|it| it.link);
+            releases.any(|it| Some(it.link) != first_link)
+        };
+        let keeps_span = |node| {
+            let mut resources = self.history.leases[&token].resources.iter();
+            resources.all(|it| self.expiry(node, it) >= Some(until))
+        };
 
-        let mut resources = self.history.leases[&token].resources.iter();
-        let has_defaults = self.scenario.nodes == 1 && self.scenario.has_default_settings();
-        is_repeated && has_defaults && resources.all(|it| self.expiry(0, it) >= Some(until))
+        self.scenario.has_default_settings()
+            && self.count_nodes(is_repeated_at) > 0
+            && self.count_nodes(keeps_span) >= self.scenario.quorum()
     }
 
     /// Returns whether a majority keeps all keys of a lease until this time.

@@ -212,8 +212,9 @@ pub(crate) async fn wait_in_line(
     let lease = holder.acquire().await;
     let release = async {
         pause(4 * timeout).await;
+        let is_split = is_line_split(world);
         drop(lease);
-        world.now()
+        (world.now(), is_split)
     };
     let wait = async |(place, lock): (u64, &Lock<Simulated>)| {
         pause((place + 1) * timeout).await;
@@ -229,11 +230,13 @@ pub(crate) async fn wait_in_line(
         pause(1).await;
         served
     };
-    let (released, served) = join(release, join_all((0..).zip(waiters).map(wait))).await;
+    let ((released, is_split), served) =
+        join(release, join_all((0..).zip(waiters).map(wait))).await;
     let times: Vec<_> = [released]
         .into_iter()
         .chain(served.into_iter().flatten())
         .collect();
+    check_order(world, &times, is_split);
     check_turns(
         world,
         &times,
@@ -256,17 +259,39 @@ pub(crate) async fn wait_in_line(
     );
 }
 
+/// Returns whether several nodes have a line, and one of them is far from a client that is near another.
+fn is_line_split(world: &World) -> bool {
+    let state = world.state();
+    let has_line = |node: &usize| state.servers[*node].lines.keys(state.instant()).count() > 0;
+    let nodes: Vec<_> = (0..world.scenario.nodes).filter(has_line).collect();
+
+    world.scenario.clients.iter().any(|client| {
+        let distances = || nodes.iter().map(|node| client.distances[*node]);
+        distances().max() >= distances().min().map(|nearest| nearest + 5) && nodes.len() > 1
+    })
+}
+
+fn check_order(world: &World, times: &[Millis], is_split: bool) {
+    let message = format_args!("the release and the waiters' leases were at {times:?}");
+    let split = (Exemption::SplitLine, is_split);
+    world
+        .state()
+        .require_unless("line", times.is_sorted(), &[split], message);
+}
+
 /// Checks the times of a release and of the leases behind it, of which there must be `count`.
 fn check_turns(world: &World, times: &[Millis], count: usize, has_dead_waiters: bool) {
     let mut state = world.state();
     let message = format_args!("the release and the waiters' leases were at {times:?}");
-    state.require("line", times.len() == count && times.is_sorted(), message);
+    state.require("line", times.len() == count, message);
 
     let mut bound = Bound::new(2 * world.scenario.timeout);
     if has_dead_waiters {
         bound.allow(Exemption::DeadWaiter, 1_700);
     }
-    for [time, next] in times.array_windows() {
+    let mut in_order = times.to_vec();
+    in_order.sort_unstable();
+    for [time, next] in in_order.array_windows() {
         state.require_within("line", next.saturating_sub(*time), &bound, message);
     }
 }

@@ -4,5 +4,5 @@ mod bystander;
 mod line;
 mod names;
 mod shares;
-mod slow_node;
+pub(crate) mod slow_node;
 mod standby;

@@ -267,3 +267,36 @@ fn client_far_from_the_majority_gets_its_share_of_a_semaphore() {
         assert!(turns.share(2) >= 70, "{turns:?}");
     }
 }
+
+/// Returns whether a waiter that is near all nodes overtakes one for which the line's node is slow.
+pub(crate) fn is_overtaken_in_a_split_line() -> bool {
+    let place = |scenario: &mut Scenario| scenario.clients[1].distances = vec![40, 3, 3];
+
+    simulate_with(place, 3, 3, 1, async |world, managers| {
+        // The managers learn the reply times.
+        while world.now() < WARM_UP {
+            for manager in managers {
+                let lease = manager.lock("b").acquire_within(HOUR).await;
+                lease.unwrap().release().await.unwrap();
+            }
+        }
+
+        let held = managers[0].lock("a").acquire().await.unwrap();
+        let release = async {
+            pause(1_500).await;
+            held.release().await.unwrap();
+        };
+        let wait = async |client: usize| {
+            pause(500 * client as Millis).await;
+            let _lease = managers[client]
+                .lock("a")
+                .acquire_within(HOUR)
+                .await
+                .unwrap();
+            world.now()
+        };
+
+        let ((), (first, second)) = join(release, join(wait(1), wait(2))).await;
+        second < first
+    })
+}

@@ -66,7 +66,10 @@ impl State {
         self.disturb_node(node, end);
         let server = &mut self.servers[node];
         match fault {
-            NodeFault::Freeze => server.frozen_until = end,
+            NodeFault::Freeze => {
+                server.frozen_until = end;
+                self.on_freeze_in_guard(node);
+            }
             NodeFault::DropConnects => {
                 server.drops_connects_until = end;
                 // A dial that hangs takes a second, and the pause before the next one may follow.

@@ -243,6 +243,21 @@ impl State {
         }
     }
 
+    /// Notes that a server freezes. The clients that wait for its guard get no reply to their next
+    /// query, so their calls wait until the guard has run out.
+    pub(super) fn on_freeze_in_guard(&mut self, server: usize) {
+        for link in 0..self.links.len() {
+            let Link { guarded_at, .. } = self.links[link];
+            let is_waiting = |at: &Millis| self.now <= at + 200 + self.scenario.timeout;
+
+            if self.links[link].server == server
+                && let Some(guarded_at) = guarded_at.filter(is_waiting)
+            {
+                self.delay_client_of(link, Exemption::Guard, guarded_at + LONGEST_GUARD);
+            }
+        }
+    }
+
     /// Returns whether a connection of a client has failed in a guard that may have lasted until `since`.
     pub(crate) fn has_failed_in_guard(&self, client: usize, since: Millis) -> bool {
         let mut failed = self

@@ -16,6 +16,7 @@ use crate::exemptions::Exemption;
 use crate::fleet;
 use crate::run::simulate;
 use crate::scenario::{COUNTER, ConnectionKind, NodeFault, Scenario};
+use crate::waiting::slow_node;
 use crate::world::address::Routing;
 use crate::world::cache::Policy;
 use crate::world::handle::{World, pause};
@@ -42,6 +43,10 @@ const SCENARIOS: &[(Exemption, Play)] = &[
     (Exemption::UnseenReplica, promotion_of_an_unseen_replica),
     (Exemption::NoInfo, eviction_without_info),
     (Exemption::SilentMember, line::fails_on_a_cluster),
+    (
+        Exemption::SplitLine,
+        slow_node::is_overtaken_in_a_split_line,
+    ),
     (Exemption::OwnConnection, restart_under_an_own_connection),
     (Exemption::DialBreaksTwice, failover_after_two_broken_dials),
     (
