@@ -32,7 +32,11 @@ impl Program {
     pub(super) fn draw(random: &mut Random) -> Self {
         let runtime = Manual::new(random.number());
         let count = *random.one_of(&[1, 1, 3]);
-        let servers = Vec::from_iter((0..count).map(|_| MemoryServer::new(runtime.clone())));
+        let mut servers = Vec::from_iter((0..count).map(|_| MemoryServer::new(runtime.clone())));
+
+        // A manager orders its nodes by their names, and `memory-10` comes before `memory-9`. A run
+        // must not depend on how many servers the process has made before.
+        servers.sort_by(|one, other| one.name().cmp(other.name()));
 
         let renewal = *random.one_of(&[Renewal::Off, Renewal::ThirdOfTtl]);
         let config = Config::builder().ttl(TTL).auto_renew(renewal);
