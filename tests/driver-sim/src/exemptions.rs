@@ -176,7 +176,7 @@ table! {
     /// Without `INFO`, a promotion looks like a restart. And a restore follows a slot that moves.
     NeedlessRestore {
         relaxes: ["guard"],
-        used_in: CALLS,
+        used_in: MIXED,
     }
 
     // Limits of the protections.
