@@ -344,12 +344,6 @@ impl Worker {
         };
         let mut longest = Bound::new(bound);
         longest.allow(Exemption::FullWindow, wait);
-        // With `replicas`, a claim that fails soon after a failover begins again for 30 s.
-        let needs_replicas = state.scenario.clients[client].config.replicas() > 0;
-        let follows_failover = state.failovers > 0 && begun < state.delays[client].until();
-        if may_lack_room && needs_replicas && follows_failover && !has_limit {
-            longest.allow(Exemption::SentinelFailover, 30_000);
-        }
 
         if has_limit {
             state.check_duration(client, name, begun, longest);

@@ -171,9 +171,7 @@ impl State {
             at += self.choices.within(latency);
         }
 
-        if let Some(rate) = self.backlog.server_rate
-            && self.servers[server].sentinel.is_none()
-        {
+        if let Some(rate) = self.backlog.server_rate {
             // A script for several leases or items has two words for each, and takes as long as their commands.
             let commands = (words.len().saturating_sub(3) / 2).max(1) as u64;
             let begin = at.max(self.servers[server].frozen_until);

@@ -20,8 +20,16 @@ pub(crate) struct Repeated<'a, R> {
     locks: &'a [Lock<R>],
     /// For how long it is repeated while nodes are only slow. Zero but in the CLI.
     stall_limit: Duration,
-    /// The least sign of a failover for which it is repeated.
-    least_sign: FailoverSign,
+    repeat_for: RepeatFor,
+}
+
+/// The failures after which a call is repeated.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RepeatFor {
+    /// All that [`RepeatRules`] knows.
+    AllRules,
+    /// Only those of an attempt that has met a failover which the sentinels report.
+    ReportedFailover,
 }
 
 impl<'a, R: Runtime> Repeated<'a, R> {
@@ -29,7 +37,7 @@ impl<'a, R: Runtime> Repeated<'a, R> {
         Self {
             locks,
             stall_limit,
-            least_sign: FailoverSign::Suspected,
+            repeat_for: RepeatFor::AllRules,
         }
     }
 
@@ -38,7 +46,7 @@ impl<'a, R: Runtime> Repeated<'a, R> {
         Self {
             locks,
             stall_limit: Duration::ZERO,
-            least_sign: FailoverSign::Reported,
+            repeat_for: RepeatFor::ReportedFailover,
         }
     }
 
@@ -107,6 +115,13 @@ impl<'a, R: Runtime> Repeated<'a, R> {
             let config = first.config().ok()?;
             let runtime = self.locks.first()?.runtime();
 
+            let needs_report = self.repeat_for == RepeatFor::ReportedFailover;
+            if needs_report
+                && failover_sign(first, config.operation_timeout()) != FailoverSign::Reported
+            {
+                return None;
+            }
+
             let asked_at = runtime.now();
             let must_read = !contended.is_empty() && may_be_split(failure);
             let holders = if must_read {
@@ -118,10 +133,7 @@ impl<'a, R: Runtime> Repeated<'a, R> {
             let evidence = Evidence {
                 holders,
                 asked_at,
-                had_failover: self
-                    .locks
-                    .iter()
-                    .any(|lock| had_failover(lock, self.least_sign)),
+                had_failover: self.locks.iter().any(had_failover),
                 seed: if must_read {
                     random_seed(runtime).ok()?
                 } else {
@@ -186,7 +198,7 @@ async fn read_holder<R: Runtime>(lock: &Lock<R>) -> Holders {
 }
 
 /// Returns whether a failover at the nodes of this lock can explain the failure of the last attempt.
-fn had_failover<R: Runtime>(lock: &Lock<R>, least_sign: FailoverSign) -> bool {
+fn had_failover<R: Runtime>(lock: &Lock<R>) -> bool {
     // That attempt may have begun one timeout ago.
     let span = match lock.config() {
         Ok(config) if config.replicas() > 0 => MAX_FAILOVER_TIME.max(config.operation_timeout()),
@@ -194,6 +206,12 @@ fn had_failover<R: Runtime>(lock: &Lock<R>, least_sign: FailoverSign) -> bool {
         Err(_) => return false,
     };
 
-    let mut nodes = lock.acquirer.context().nodes.iter();
-    nodes.any(|node| node.failover_sign(span) >= least_sign)
+    failover_sign(lock, span) != FailoverSign::None
+}
+
+/// Returns the most certain sign of a failover at the nodes of this lock within the last `span`.
+fn failover_sign<R: Runtime>(lock: &Lock<R>, span: Duration) -> FailoverSign {
+    let nodes = lock.acquirer.context().nodes.iter();
+    let signs = nodes.map(|node| node.failover_sign(span));
+    signs.max().unwrap_or(FailoverSign::None)
 }

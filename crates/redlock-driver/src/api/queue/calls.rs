@@ -28,6 +28,7 @@ use super::in_flight_rules::{LinkEstimate, Window};
 use super::script::ScriptCall;
 use super::send::{EndedBatch, Sent, confirm, send_batch};
 use crate::node::Node;
+use crate::request::FailoverSign;
 use crate::runtime::{Runtime, fork, lock};
 
 /// The calls of one queue that are not sent yet.
@@ -339,7 +340,10 @@ impl Backlog {
         };
 
         let waited = now.saturating_since(begun);
-        waited < NodePause::MAX_WAIT && node.had_failover(waited)
+
+        // A missing replica causes a suspicion too, and calls must fail in time then.
+        let is_reported = node.failover_sign(waited) == FailoverSign::Reported;
+        is_reported && waited < NodePause::MAX_WAIT
     }
 
     /// Fails the calls that have waited for their timeout, because the server has stopped replying.
