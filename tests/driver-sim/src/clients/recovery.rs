@@ -259,16 +259,23 @@ pub(crate) async fn wait_in_line(
     );
 }
 
-/// Returns whether several nodes have a line, and one of them is far from a client that is near another.
+/// Returns whether several nodes have a line, and one of them may be slow for a client.
 fn is_line_split(world: &World) -> bool {
     let state = world.state();
     let has_line = |node: &usize| state.servers[*node].lines.keys(state.instant()).count() > 0;
     let nodes: Vec<_> = (0..world.scenario.nodes).filter(has_line).collect();
 
-    world.scenario.clients.iter().any(|client| {
-        let distances = || nodes.iter().map(|node| client.distances[*node]);
-        distances().max() >= distances().min().map(|nearest| nearest + 5) && nodes.len() > 1
-    })
+    let has_slow_node = |distances: &[Millis]| {
+        let mut sorted = distances.to_vec();
+        sorted.sort_unstable();
+        let majority = sorted[sorted.len() / 2];
+
+        // The driver's factor is 4, for times that vary.
+        nodes.iter().any(|node| distances[*node] > 2 * majority + 5)
+    };
+
+    let mut clients = world.scenario.clients.iter();
+    nodes.len() > 1 && clients.any(|client| has_slow_node(&client.distances))
 }
 
 fn check_order(world: &World, times: &[Millis], is_split: bool) {

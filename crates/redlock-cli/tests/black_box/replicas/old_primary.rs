@@ -35,8 +35,8 @@ fn death_of_the_only_replica_pauses_calls_once_on_each_server() {
         let extended = lock("extended").acquire().await.unwrap();
         replica.kill();
 
-        // The client redials for 16 s.
-        let calls = (0..80).map(async |number| {
+        // The client redials for 23 s.
+        let calls = (0..108).map(async |number| {
             sleep(number * ms(250)).await;
             timed(lock_and_add(&manager, number)).await.1
         });

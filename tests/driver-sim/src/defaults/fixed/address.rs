@@ -20,7 +20,8 @@ use crate::world::runtime::{Simulated, manager};
 #[test]
 fn planned_failover_under_traffic_gives_no_second_holder_and_loses_no_item() {
     play_cases(Planned::all(), scenario, async |world, case| {
-        let (traffic, running) = (Traffic::new(&world), Process::running(&world).await);
+        let traffic = Traffic::new(&world, case.longest_call());
+        let running = Process::running(&world).await;
 
         let new_processes = async {
             pause(case.delay + 1).await;
@@ -33,7 +34,8 @@ fn planned_failover_under_traffic_gives_no_second_holder_and_loses_no_item() {
 #[test]
 fn client_that_is_idle_in_a_planned_failover_leaves_the_old_primary() {
     play_cases(Planned::all(), scenario, async |world, case| {
-        let (traffic, idle) = (Traffic::new(&world), Process::running(&world).await);
+        let traffic = Traffic::new(&world, case.longest_call());
+        let idle = Process::running(&world).await;
 
         let calls = async {
             pause(4_000).await;
@@ -50,7 +52,8 @@ fn client_that_is_idle_in_a_planned_failover_leaves_the_old_primary() {
 #[test]
 fn client_that_has_not_seen_the_replica_return_leaves_the_old_primary() {
     play_cases(Planned::all(), scenario, async |world, case| {
-        let (traffic, idle) = (Traffic::new(&world), Process::running(&world).await);
+        let traffic = Traffic::new(&world, case.longest_call());
+        let idle = Process::running(&world).await;
 
         // Both connections of the process find that the replica is gone.
         world.state().disturb_replica(0, ReplicaState::Gone, 3_000);
@@ -77,7 +80,8 @@ fn crashed_primary_that_returns_gives_no_second_holder_and_loses_no_item() {
         .flat_map(with_delays);
 
     play_cases(cases, scenario, async |world, (data, delay)| {
-        let (traffic, running) = (Traffic::new(&world), Process::running(&world).await);
+        let traffic = Traffic::new(&world, SHORT_PAUSE);
+        let running = Process::running(&world).await;
 
         world.state().crash_behind_address(world.now() + 1_000);
         pause(1_000).await;
@@ -463,6 +467,7 @@ struct Process {
 /// Takes one lock and adds items, in several processes.
 struct Traffic<'a> {
     world: &'a World,
+    longest_call: Millis,
     is_held: AtomicBool,
     items: AtomicU64,
 }
@@ -478,6 +483,10 @@ const PROMPT: Millis = 100;
 
 const LONGEST_CALL: Millis = PAUSE + 1_000;
 
+/// A pause ends when the client finds the new primary. That takes this long at most, if the address
+/// follows within 2 s.
+const SHORT_PAUSE: Millis = 3_000;
+
 impl Planned {
     fn all() -> impl Iterator<Item = Self> {
         let with_delays =
@@ -485,6 +494,14 @@ impl Planned {
         [Routing::Current, Routing::Both]
             .into_iter()
             .flat_map(with_delays)
+    }
+
+    const fn longest_call(self) -> Millis {
+        if self.delay <= 2_000 {
+            SHORT_PAUSE
+        } else {
+            LONGEST_CALL
+        }
     }
 
     async fn play(self, world: &World) {
@@ -518,9 +535,10 @@ impl Process {
 }
 
 impl<'a> Traffic<'a> {
-    const fn new(world: &'a World) -> Self {
+    const fn new(world: &'a World, longest_call: Millis) -> Self {
         Self {
             world,
+            longest_call,
             is_held: AtomicBool::new(false),
             items: AtomicU64::new(0),
         }
@@ -546,7 +564,7 @@ impl<'a> Traffic<'a> {
         let (world, lock) = (self.world, manager.lock("{a}shared"));
 
         while world.now() < end {
-            let lease = lock.acquire_within(duration(2 * LONGEST_CALL)).await;
+            let lease = lock.acquire_within(duration(2 * self.longest_call)).await;
             let Some(lease) = require_ok(world, lease) else {
                 return;
             };
@@ -569,7 +587,7 @@ impl<'a> Traffic<'a> {
             let id = self.items.fetch_add(1, Ordering::Relaxed).to_string();
             let begun = world.now();
             require_ok(world, queue.add(&id, "").await);
-            require(world, "deadline", world.now() <= begun + LONGEST_CALL);
+            require(world, "deadline", world.now() <= begun + self.longest_call);
 
             let is_stored = world.state().has_item(0, &id);
             require(world, "loss", is_stored);
