@@ -1,4 +1,5 @@
-//! Unpacks packages of the system's Debian or Ubuntu into a folder. It needs no root, and installs nothing.
+//! Unpacks packages into a folder: those of the system's Debian or Ubuntu, or those of Debian 13.
+//! It needs no root, and installs nothing.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

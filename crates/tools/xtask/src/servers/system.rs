@@ -1,4 +1,4 @@
-//! Provides programs in the version that the system has.
+//! Provides programs from the `PATH`, or else from packages of Debian or Ubuntu.
 
 use std::path::{Path, PathBuf};
 use std::{env, path};
