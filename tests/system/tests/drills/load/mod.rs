@@ -382,7 +382,8 @@ pub(crate) const PROGRESS_LIMIT: Duration = Duration::from_secs(1);
 /// The same at a primary that has just started, and so has its restart guard.
 pub(crate) const LIMIT_AT_NEW_SERVER: Duration = Duration::from_secs(3);
 
-/// The same after a primary behind a plain URL has lost its last replica.
-pub(crate) const LIMIT_WITHOUT_REPLICA: Duration = Duration::from_millis(3_500);
+/// The same after a primary behind a plain URL has lost its last replica. Clients that have seen the
+/// replica pause for 7 s.
+pub(crate) const LIMIT_WITHOUT_REPLICA: Duration = Duration::from_millis(8_500);
 
 const TICK: Duration = Duration::from_millis(50);
