@@ -48,7 +48,7 @@ pub(crate) struct Backlog {
     pub(super) last_handshake: BTreeMap<(usize, usize), (Millis, Millis)>,
     /// The resolver says that no host exists.
     pub(crate) are_names_gone: bool,
-    /// How many commands each server but a sentinel executes in a second. With `None`, a command takes no time.
+    /// How many commands each server executes in a second. With `None`, a command takes no time.
     pub(crate) server_rate: Option<u64>,
     /// Set if servers pay for connections and bytes.
     pub(crate) capacity: Option<Capacity>,
