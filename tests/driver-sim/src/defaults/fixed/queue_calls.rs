@@ -1,4 +1,4 @@
-//! The calls of a queue wait while sentinels replace the primary, and only then.
+//! The calls of a queue wait while sentinels replace the primary, and fail in time in two other outages.
 
 use futures_util::future::{join, join_all, join3};
 use redlock_claims::{Claims, Error};
